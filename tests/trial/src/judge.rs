@@ -296,8 +296,9 @@ impl Judge {
         let may_fail = Client::Api.excuse(self.spans.iter(), Period { begin: now, end: now }) != Excuse::None;
         for (client, record) in self.overdue(now, REPORT_WITHIN) {
             let is_named = |status: &Status| {
-                self.is_named(now, client, &status.errors)
-                    || (self.gives_up(client, record) && self.is_named(now, client, &status.warnings))
+                let has_name = self.is_named(now, client, &status.errors)
+                    || (self.gives_up(client, record) && self.is_named(now, client, &status.warnings));
+                has_name && self.sole_culprit(now, client).is_none_or(|device| status.blamed.contains(&device))
             };
             if !status.map_or(may_fail, is_named) {
                 let answer = errors
@@ -384,6 +385,17 @@ impl Judge {
         let mut hangs =
             self.spans.iter().filter(|span| span.action == Action::Hang { host, kind: HangKind::Unanswered });
         hangs.any(|span| span.end.is_none_or(|end| record.failing_since.is_some_and(|since| since <= end)))
+    }
+
+    /// Returns the device of a client that fails only because its checkout hangs or cuts its answers. An error about
+    /// another device's checkout must not pass for this one.
+    fn sole_culprit(&self, now: Duration, client: Client) -> Option<Host> {
+        let Client::Sales(device) = client else { return None };
+        let is_own =
+            |span: &&Span| matches!(span.action, Action::Hang { host, .. } | Action::Cut { host } if host == device);
+        let lasts = self.spans.iter().filter(is_own).any(|span| span.end.is_none());
+        let others = self.spans.iter().filter(move |span| !is_own(span));
+        (lasts && client.excuse(others, Period { begin: now, end: now }) == Excuse::None).then_some(device)
     }
 
     /// Returns the devices whose checkout the cluster must know to work, each with the time from which that holds.

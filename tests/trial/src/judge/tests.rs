@@ -169,7 +169,7 @@ fn the_clients_of_a_checkout_judge_what_the_status_says_about_it() {
         (cut, &error, 20..260, ""),
         (cut, &silent, 0..900, "honest sales till-a1"),
         (cut, &error, 20..400, "honest alarm sales till-a1"),
-        (cut, &wrong_till, 20..200, "honest alarm sales till-a2"),
+        (cut, &wrong_till, 20..200, "honest alarm sales till-a2, honest sales till-a1"),
         (offline, &error, 20..500, ""),
         (unread, &error, 20..260, ""),
         (unread, &warning, 20..260, "honest sales till-a1"),
