@@ -5,15 +5,18 @@ mod stack;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
-use dhow_host::{Guest, MemoryMeter, StopNotice, Template};
+use dhow_host::{Guest, MemoryMeter, Template};
+use dhow_switch::{ClientRecord, LATE_REQUESTS_GRACE};
 use tokio::sync::watch;
-use tokio::time::sleep_until;
-use wasmtime::{Store, UpdateDeadline};
+use tokio::time::{Instant, sleep, sleep_until};
+use wasmtime::{CallHook, Store, UpdateDeadline};
 
 use crate::compile::program::{Command, CommandPre};
 use crate::container::{DesiredState, End, Shared, stop_requested};
-use crate::cpu::meter::{Metered, is_turn_over};
+use crate::cpu::computation::ComputationWatch;
+use crate::cpu::meter::{Metered, is_turn_over, take_polled_ns};
 use crate::engine::Engine;
 use crate::io::input::Input;
 use crate::io::output::Sink;
@@ -25,6 +28,8 @@ use stack::Stack;
 const DROP_INLINE_BYTES_MAX: u64 = 8 << 20;
 /// Maximum size of one call's arguments, whatever the memory limit. A larger call traps.
 const ARGUMENT_BYTES_MAX: u64 = 128 << 20;
+/// The interval at which a stopping server is checked for requests, so that requests themselves need to wake nobody.
+const SERVING_CHECK: Duration = Duration::from_millis(10);
 
 pub(crate) async fn run(
     engine: &Engine,
@@ -41,7 +46,8 @@ pub(crate) async fn run(
     let owner = memory.owner();
     let (stdout, stderr) = sink.outputs();
     let guest = template.guest(memory, input, stdout, stderr);
-    let mut store = new_store(pre.engine(), guest);
+    let stack = Stack::new(pre.engine(), &guest);
+    let mut store = new_observed_store(pre.engine(), guest, shared, stack.observer());
     let mut desired_state = shared.desired_state();
     let began = Arc::new(AtomicBool::new(false));
     // It owns all that it works with: it may be polled by the threads of the slow lane.
@@ -53,7 +59,6 @@ pub(crate) async fn run(
                     began.store(true, Ordering::Relaxed);
                     shared.set_running();
                 };
-                let stack = Stack::of(&mut store);
                 stack.count(pin!(call(&pre, &mut store, set_running))).await
             }
             .await;
@@ -63,7 +68,7 @@ pub(crate) async fn run(
     let mut guest = Metered::new(owner.scope(guest), engine.meter(shared.cpu()));
     tokio::select! {
         biased;
-        desired = its_end(&mut desired_state, template.stop_notice()) => {
+        desired = its_end(&mut desired_state, template, &shared.requests().clients) => {
             discard(guest, template.memory().held()).await;
             End::requested(desired)
         }
@@ -85,16 +90,27 @@ pub(crate) async fn run(
     }
 }
 
-/// Waits until the program is to be ended: when it is killed, or asked to stop; if it wants to hear of that, when its
-/// grace is over.
-async fn its_end(desired_state: &mut watch::Receiver<DesiredState>, notice: &StopNotice) -> DesiredState {
+/// Waits until the program is to be terminated. One that expects the stop notice gets its grace period to exit. Any other
+/// keeps running, within that period, only while it serves a request.
+async fn its_end(
+    desired_state: &mut watch::Receiver<DesiredState>,
+    template: &Template,
+    clients: &ClientRecord,
+) -> DesiredState {
+    let notice = template.stop_notice();
     let mut desired = stop_requested(desired_state).await;
-    while let DesiredState::Stop(deadline) = desired
-        && notice.is_expected()
-    {
-        notice.give(deadline);
+    let asked_at = Instant::now();
+    let is_late = || template.net().switch().is_handing_over() && asked_at.elapsed() >= LATE_REQUESTS_GRACE;
+    while let DesiredState::Stop(deadline) = desired {
+        let is_expected = notice.is_expected();
+        if is_expected {
+            notice.give(deadline);
+        } else if !clients.is_serving() || is_late() {
+            break;
+        }
         tokio::select! {
-            () = sleep_until(deadline) => return DesiredState::Kill,
+            () = sleep_until(deadline) => return if is_expected { DesiredState::Kill } else { desired },
+            () = sleep(SERVING_CHECK), if !is_expected => {}
             Ok(()) = desired_state.changed() => desired = *desired_state.borrow_and_update(),
         }
     }
@@ -127,16 +143,34 @@ pub(crate) async fn call(
     }
 }
 
-/// A Store that yields at the first epoch after its guest's turn and counts its memory.
+/// A Store that yields at the first epoch after its guest's turn, counts its memory, and watches its computations.
 ///
 /// Calls into it must run in the scope of [`MemoryMeter::owner`].
-pub(crate) fn new_store(engine: &wasmtime::Engine, guest: Guest) -> Store<Guest> {
+pub(crate) fn new_store(engine: &wasmtime::Engine, guest: Guest, shared: &Arc<Shared>) -> Store<Guest> {
+    new_observed_store(engine, guest, shared, |_| ())
+}
+
+/// The same with a further call hook, of which a Store has only one.
+fn new_observed_store(
+    engine: &wasmtime::Engine,
+    guest: Guest,
+    shared: &Arc<Shared>,
+    observe: impl Fn(CallHook) + Send + Sync + 'static,
+) -> Store<Guest> {
     let mut store = Store::new(engine, guest);
     store.limiter_async(|guest| &mut guest.memory);
-    store.call_hook(|mut store, transition| store.data_mut().memory.on_call(transition));
+    let watch = Arc::<ComputationWatch>::default();
+    let calls = watch.clone();
+    store.call_hook(move |mut store, transition| {
+        observe(transition);
+        calls.on_call(transition);
+        store.data_mut().memory.on_call(transition)
+    });
     store.set_hostcall_fuel(argument_bytes_max(store.data()));
     store.set_epoch_deadline(1);
-    store.epoch_deadline_callback(|mut store| {
+    let shared = shared.clone();
+    store.epoch_deadline_callback(move |mut store| {
+        watch.on_tick(shared.computation(), take_polled_ns, || trap::locate(&store));
         // The container may have been resized.
         store.set_hostcall_fuel(argument_bytes_max(store.data()));
         Ok(if is_turn_over() { UpdateDeadline::Yield(1) } else { UpdateDeadline::Continue(1) })

@@ -19,7 +19,7 @@ use std::time::Duration;
 use dhow_host::{Accounts, FileAccount, MemoryBounds, Setup, SetupError, Template};
 use dhow_interfaces::Outage;
 use dhow_runtime_contract::{
-    Bounds, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, Finished, HttpServing, MemoryInUse, PodLimits,
+    Bounds, Computation, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, Finished, HttpServing, MemoryInUse, PodLimits,
     RequestFault, SpinComponent, Usage,
 };
 use dhow_switch::{ClientRecord, PodNet};
@@ -34,6 +34,7 @@ use tokio::time::Instant;
 
 use crate::compile::program::{Pre, Program};
 use crate::container::faults::{FaultReport, Faults};
+use crate::cpu::computation::ComputationSlot;
 use crate::cpu::meter::Cpu;
 use crate::engine::Engine;
 use crate::host_file_threads::FileThreads;
@@ -105,6 +106,7 @@ pub(crate) struct Shared {
     commands: AtomicU32,
     commands_ended: AtomicU32,
     cpu: Arc<Cpu>,
+    computation: ComputationSlot,
     accounts: Accounts,
     requests: Requests,
     /// One for each subscription at a broker.
@@ -238,7 +240,7 @@ impl Container {
     }
 
     /// Ends it in order. An HTTP container takes no more connections and has `grace` to answer what it has begun, as has a
-    /// command that expects the stop notice to end by itself. Any other has no way to hear of it and ends at once.
+    /// command that expects the stop notice to end by itself. Any other ends as soon as it serves no request.
     pub fn stop(&self, grace: Duration) {
         let deadline = Instant::now() + grace;
         self.shared.wake_with(|desired| match *desired {
@@ -328,6 +330,18 @@ impl Container {
     /// Why it did not answer the last request that it did not answer. May come a moment after that was counted.
     pub fn last_fault(&self) -> Option<RequestFault> {
         self.shared.requests.faults.lock().as_ref().map(|faults| faults.last.clone())
+    }
+
+    /// Returns the computation of an instance that has not called the host for a while.
+    pub fn computation(&self) -> Option<Computation> {
+        self.shared.computation.read()
+    }
+
+    /// Adds a note of the node to its log, if it has one.
+    pub fn note(&self, text: &str) {
+        if let Some((pipe, tee)) = self.shared.log.clone().zip(self.shared.tee.clone()) {
+            Sink::Log { pipe, tee, tty: false }.note(text);
+        }
     }
 
     /// Returns the record of its clients.
@@ -487,6 +501,10 @@ impl Shared {
         &self.cpu
     }
 
+    pub(crate) fn computation(&self) -> &ComputationSlot {
+        &self.computation
+    }
+
     fn end(&self, End { code, reason, message }: End) {
         let mut phase = self.phase.lock();
         let Phase::Live { ran, on_exit } = &mut *phase else { return };
@@ -589,6 +607,7 @@ pub(crate) fn start(
         commands: AtomicU32::new(0),
         commands_ended: AtomicU32::new(0),
         cpu,
+        computation: ComputationSlot::default(),
         accounts,
         requests: Requests::default(),
         outages: Mutex::default(),

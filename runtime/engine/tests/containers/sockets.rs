@@ -1,9 +1,13 @@
 //! Tests WASI 0.2 and 0.3 sockets over the Pod's network.
 
+use std::time::Duration;
+
 use dhow_mesh::Update;
 use serde_json::json;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::timeout;
 
-use crate::rig::{Net, load, run, serve, spec};
+use crate::rig::{Net, load, run, serve, spec, until};
 
 #[tokio::test]
 async fn guests_of_both_wasis_talk_over_the_pod_network() {
@@ -102,6 +106,19 @@ async fn one_direction_of_a_connection_ends_before_the_other() {
         assert_eq!(said, "9 bytes, the last of them Some('t')\n");
         assert_eq!(server.wait().await.code, 0);
     }
+}
+
+#[tokio::test]
+async fn a_server_without_the_stop_notice_is_terminated_only_after_its_request() {
+    let net = Net::new();
+    let server = serve(&load("tool").await, &["tool", "collect", "7000"], net.pod(2)).await;
+    let mut client = net.pod(3).connect("10.64.0.2:7000".parse().unwrap()).await.unwrap();
+    client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    until(|| server.clients().read().requests.begun == 1).await;
+    server.stop(Duration::from_secs(3600));
+    assert!(timeout(Duration::from_millis(100), server.wait()).await.is_err());
+    server.stop(Duration::ZERO);
+    assert_eq!(server.wait().await.code, 143);
 }
 
 #[tokio::test]
