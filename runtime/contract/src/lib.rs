@@ -267,6 +267,23 @@ pub struct RequestFault {
     pub message: String,
 }
 
+/// A computation of one instance that has not called the host for a second or more.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Computation {
+    /// Its CPU time so far.
+    pub cpu_ms: u64,
+    /// The innermost function of a recent backtrace.
+    pub function: Option<String>,
+    /// That backtrace, of bounded length, with a line break before each line. Empty if there is none.
+    pub backtrace: String,
+}
+
+impl fmt::Display for Computation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "has computed for {} s without calling the host{}", self.cpu_ms / 1000, self.backtrace)
+    }
+}
+
 /// The end of one container.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exit {

@@ -10,9 +10,12 @@ use std::time::Duration;
 
 use dhow_files::Access;
 use dhow_host::{Guest, HeldByHost, NodeOutOfMemory, OutOfMemory};
+use dhow_runtime_contract::Computation;
 use dhow_tasks::{Share, Shares};
 use tokio::time::timeout;
-use wasmtime::{FrameInfo, GcHeapOutOfMemory, HeapType, Store, ThrownException, Trap, WasmBacktrace, WasmCoreDump};
+use wasmtime::{
+    AsContext, FrameInfo, GcHeapOutOfMemory, HeapType, Store, ThrownException, Trap, WasmBacktrace, WasmCoreDump,
+};
 
 use crate::io::output::Sink;
 
@@ -65,8 +68,26 @@ pub(crate) fn describe(error: &wasmtime::Error) -> String {
     };
     let trace = error.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::frames);
     let frames = trace.or_else(|| error.downcast_ref::<WasmCoreDump>().map(WasmCoreDump::frames)).unwrap_or_default();
+    push_backtrace(&mut text, frames);
+    text
+}
+
+/// Finds out where a running instance is. The CPU time of the result is zero.
+pub(crate) fn locate(store: impl AsContext) -> Computation {
+    let locate = || {
+        let trace = WasmBacktrace::capture(store);
+        let mut backtrace = String::new();
+        push_backtrace(&mut backtrace, trace.frames());
+        let function = trace.frames().first().and_then(|frame| lines_of(frame).into_iter().next());
+        Computation { cpu_ms: 0, function, backtrace }
+    };
+    // SAFETY: it suspends nothing. The instance must not run out of memory for the debug information that this reads.
+    unsafe { dhow_heap::with_owner(None, locate) }
+}
+
+fn push_backtrace(text: &mut String, frames: &[FrameInfo]) {
     if frames.is_empty() {
-        return text;
+        return;
     }
     text.push_str("\nwasm backtrace:");
     let lines: Vec<String> = frames.iter().flat_map(lines_of).collect();
@@ -78,7 +99,6 @@ pub(crate) fn describe(error: &wasmtime::Error) -> String {
         }
         text.push_str(&next);
     }
-    text
 }
 
 /// Whether an instance that failed with this error and memory size should get a core dump.

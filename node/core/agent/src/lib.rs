@@ -44,6 +44,7 @@ pub mod readiness;
 pub mod renewal;
 pub mod spec;
 mod status;
+pub mod stuck;
 pub mod volume_health;
 pub mod volumes;
 

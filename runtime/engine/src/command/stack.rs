@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use dhow_host::{Guest, MemoryAccount, MemoryMeter, written_bytes};
 use tokio::time::timeout;
-use wasmtime::{CallHook, ResourceLimiterAsync, Store};
+use wasmtime::{CallHook, Engine, ResourceLimiterAsync};
 
 /// The part that is not counted, which is the whole stack of other instances.
 const FREE_BYTES: usize = 512 << 10;
@@ -25,17 +25,19 @@ pub(super) struct Stack {
 }
 
 impl Stack {
-    pub(super) fn of(store: &mut Store<Guest>) -> Self {
-        let top = Arc::<AtomicUsize>::default();
-        let noted = top.clone();
-        store.call_hook(move |mut store, transition| {
+    pub(super) fn new(engine: &Engine, guest: &Guest) -> Self {
+        Self { top: Arc::default(), size: engine.get_max_wasm_stack(), account: guest.services.memory.clone() }
+    }
+
+    /// Returns the call hook that finds the stack.
+    pub(super) fn observer(&self) -> impl Fn(CallHook) + Send + Sync + use<> {
+        let top = self.top.clone();
+        move |transition| {
             if matches!(transition, CallHook::CallingWasm) {
                 // The hook runs on the instance's stack.
-                noted.fetch_max((&raw const transition).addr(), Ordering::Relaxed);
+                top.fetch_max((&raw const transition).addr(), Ordering::Relaxed);
             }
-            store.data_mut().memory.on_call(transition)
-        });
-        Self { top, size: store.engine().get_max_wasm_stack(), account: store.data().services.memory.clone() }
+        }
     }
 
     /// Runs the instance, and fails if its stack does not fit into the limit.

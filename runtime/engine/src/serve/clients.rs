@@ -26,14 +26,16 @@ pub(super) struct Guests {
 }
 
 impl Guests {
-    /// Runs the handlers of a client that has left. Returns `false` if some had to be terminated after `max`.
-    pub(super) async fn finish(self, max: Duration) -> bool {
+    /// Runs the handlers of a client that has left. After `max`, it calls `before_termination` and terminates them.
+    pub(super) async fn finish(self, max: Duration, before_termination: impl FnOnce()) {
         let Self { mut answered, abandoned, shared } = self;
         drop(shared);
         if let Some(handler) = abandoned {
             answered.spawn(handler);
         }
-        timeout(max, all(&mut answered)).await.is_ok()
+        if timeout(max, all(&mut answered)).await.is_err() {
+            before_termination();
+        }
     }
 }
 

@@ -80,7 +80,8 @@ impl Calls {
         let current = self.program.current().inner.handlers.as_ref().and_then(|all| all.same_as(&self.handler));
         let handler = current.as_ref().unwrap_or(&self.handler);
         let owner = memory.owner();
-        let mut store = new_store(handler.engine(), self.template.guest(memory, Input::empty(), stdout, stderr));
+        let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
+        let mut store = new_store(handler.engine(), guest, &self.shared);
         let outcome = timeout(HANDLER_MAX, owner.scope(handler.call(&mut store, event))).await;
         let held = store.data().memory.held();
         self.largest.fetch_max(held.max(1), Ordering::Relaxed);

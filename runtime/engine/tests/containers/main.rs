@@ -30,6 +30,7 @@ mod spin_programs;
 mod sql;
 mod static_server;
 mod stores;
+mod stuck;
 mod toolbox;
 mod toolchains;
 mod traffic;
