@@ -57,7 +57,13 @@ pub fn run(input: &[u8]) -> Outcome {
         let found = found.map_err(|error| Errno::from_io_error(&error));
         let is_refused = matches!(found, Err(Some(Errno::BUSY | Errno::ROFS | Errno::XDEV)));
         if !(is_refused && words[1..].iter().any(|path| touches_mount(&tree, path))) {
-            assert_eq!(found, in_linux(&root, &words).map_err(|error| Errno::from_io_error(&error)), "{line}");
+            let mut expected = in_linux(&root, &words).map_err(|error| Errno::from_io_error(&error));
+            // Versions of Linux differ in whether they check a rename's trailing slash or its ancestors first.
+            let has_slash = words[0] == "rename" && words[1..].iter().any(|path| path.ends_with('/'));
+            if has_slash && found == Err(Some(Errno::NOTDIR)) && expected == Err(Some(Errno::NOTEMPTY)) {
+                expected = Err(Some(Errno::NOTDIR));
+            }
+            assert_eq!(found, expected, "{line}");
         }
     }
     assert_eq!(describe_tree(&tree, ""), describe(&real, ""));
