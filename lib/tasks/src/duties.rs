@@ -9,6 +9,8 @@ use tokio::time::Instant;
 
 /// The time for which a retried duty may fail before that is shown. It covers an election and the restart of a peer.
 const GRACE: Duration = Duration::from_secs(15);
+/// The delay of [`Duties::until_retry`].
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Failures that are further apart are unrelated. It exceeds the retry delay of each caller of [`Duties::note_failure`].
 const SERIES_GAP_MAX: Duration = Duration::from_secs(60);
 /// The failures that make a series, so that two accidents do not.
@@ -50,6 +52,20 @@ impl Duties {
             Err(why) => self.record(duty, Kind::Retried, failed(duty, why), Instant::now()),
         }
         result.ok()
+    }
+
+    /// Returns whether the last attempt of a duty failed.
+    pub fn has_failed(&self, duty: &str) -> bool {
+        self.0.lock().contains_key(duty)
+    }
+
+    /// Waits until a failed duty is due again, and forever if it has not failed. It is for a duty that otherwise runs only
+    /// after a change.
+    pub async fn until_retry(&self, duty: &str) {
+        if !self.has_failed(duty) {
+            return std::future::pending().await;
+        }
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 
     /// Records a failure of a duty whose callers cannot tell when it works again. A series of failures is shown from 15
@@ -165,6 +181,15 @@ mod tests {
         assert_eq!(later(), ["reading failed: no disk", "writing failed: no disk"]);
         assert_eq!(duties.report("reading", Ok::<_, &str>(1)), Some(1));
         assert_eq!(later(), ["writing failed: no disk"]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_failed_duty_is_due_again() {
+        let duties = Duties::default();
+        for (result, is_due) in [(Err("no disk"), true), (Ok(()), false)] {
+            duties.report("writing", result);
+            assert_eq!(tokio::time::timeout(GRACE, duties.until_retry("writing")).await.is_ok(), is_due);
+        }
     }
 
     #[test]

@@ -18,6 +18,8 @@ const FOLLOW_REST: Duration = Duration::from_secs(1);
 /// How often a witness, which holds no objects, asks another member for the list if the membership is unchanged.
 const WITNESS_ASKS_EVERY: Duration = Duration::from_secs(60);
 
+const SAVING: &str = "saving the list of control nodes";
+
 /// Says it once, and aloud, when this member is none any more.
 pub(crate) async fn log_removal(membership: Arc<Membership>) {
     if membership.store.background_stop.or(until_removed(&membership)).await.is_some() {
@@ -70,6 +72,7 @@ async fn watch_members(membership: &Membership) {
         tokio::select! {
             item = watch.next() => if !matches!(item, Some(dhow_store::WatchItem::Changes(_) | dhow_store::WatchItem::Progress(_))) { return },
             () = tokio::time::sleep(wait) => {}
+            () = membership.store.health.duties.until_retry(SAVING) => {}
         }
     }
 }
@@ -115,9 +118,9 @@ fn take_members(membership: &Membership, members: Vec<Member>) {
         known.clone_from(&members);
         changed
     });
-    if changed {
+    if changed || membership.store.health.duties.has_failed(SAVING) {
         let saved = membership.save_members(members).map_err(|error| Chain(&error).to_string());
-        membership.store.health.duties.report("saving the list of control nodes", saved);
+        membership.store.health.duties.report(SAVING, saved);
     }
 }
 

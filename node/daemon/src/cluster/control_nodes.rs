@@ -185,7 +185,13 @@ impl ControlNodes {
     /// Tells the client of every change, and the disk.
     pub(crate) async fn publish(self, client: Client, file: PathBuf, duties: Duties, stop: Stop) {
         let mut known = self.known.subscribe();
-        while let Some(Ok(())) = stop.or(known.changed()).await {
+        let saving = format!("saving the list of control nodes in `{}`", file.display());
+        loop {
+            tokio::select! {
+                Some(Ok(())) = stop.or(known.changed()) => {}
+                Some(()) = stop.or(duties.until_retry(&saving)) => {}
+                else => return,
+            }
             let now = known.borrow_and_update().clone();
             let applied = client.set_servers(&now.urls(&self.node));
             duties.report("using the control nodes' addresses", applied.map_err(|err| Chain(&err).to_string()));
@@ -193,7 +199,7 @@ impl ControlNodes {
             let text: String = members.iter().map(|addr| format!("{addr}\n")).collect();
             tracing::info!(?members, "control nodes changed");
             let saved = dhow_files::mirrored::write(&file, text.as_bytes(), Access::Private);
-            duties.report(&format!("saving the list of control nodes in `{}`", file.display()), saved);
+            duties.report(&saving, saved);
         }
     }
 

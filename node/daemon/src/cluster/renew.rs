@@ -4,7 +4,7 @@
 //! An expired certificate is still accepted for the renewal request, so a node that was off for months recovers by
 //! itself. The key does not change and the certificate is written atomically, so the two always match.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,7 @@ use crate::counters::Counters;
 
 const PATH: &str = "/dhow/v1/renew";
 const DUTY: &str = "renewing this node's certificate";
+const SAVING: &str = "saving the renewed certificate";
 
 /// Why a certificate was not renewed.
 #[derive(Debug, thiserror::Error)]
@@ -114,13 +115,16 @@ impl Renewal {
                         tokio::select! {
                             Ok(()) = self.refused.changed() => {}
                             Ok(()) = self.announced.changed() => {}
-                            else => std::future::pending::<()>().await,
+                            () = self.duties.until_retry(SAVING) => {}
                         }
                     };
                     let pause = tokio::time::timeout(Duration::from_millis(wait_ms), changed);
                     // Elapsed or changed: either way it is time to look again.
                     if stop.or(pause).await.is_none() {
                         return;
+                    }
+                    if self.duties.has_failed(SAVING) {
+                        self.keep();
                     }
                 }
             }
@@ -160,19 +164,18 @@ impl Renewal {
         tracing::info!(until = %fresh.not_after, "renewed this node's certificate");
         self.identity = identity;
         self.trusted.send_replace(ca);
-        if let Some(dir) = &self.kept {
-            self.keep(dir);
-        }
+        self.keep();
         Ok(fresh)
     }
 
     /// A certificate that cannot be kept is renewed again after the next start.
-    fn keep(&self, dir: &Path) {
+    fn keep(&self) {
+        let Some(dir) = &self.kept else { return };
         let ca_pem = self.trusted.borrow().clone();
         // The certificate is first: with an outdated bundle, the node renews again after a restart.
         let write = |file, text: &str| dhow_files::mirrored::write(&dir.join(file), text.as_bytes(), Access::Private);
         let saved = write("node.crt", &self.identity.cert_pem).and_then(|()| write("ca.crt", &ca_pem));
-        self.duties.report(&format!("saving the renewed certificate in `{}`", dir.display()), saved);
+        self.duties.report(SAVING, saved.map_err(|err| format!("writing to `{}`: {err}", dir.display())));
     }
 }
 

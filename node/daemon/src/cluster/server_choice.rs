@@ -49,14 +49,17 @@ pub(crate) fn saved_generation(file: &Path) -> u64 {
 /// Saves every newer generation, so that the node refuses the replaced cluster after a restart too.
 pub(crate) async fn save_generation(client: Client, file: PathBuf, duties: Duties, stop: Stop) {
     let mut generations = client.generation();
+    let saving = format!("saving the cluster's generation in `{}`", file.display());
     loop {
         let generation = *generations.borrow_and_update();
-        if generation > saved_generation(&file) {
+        if generation > saved_generation(&file) || duties.has_failed(&saving) {
             let saved = dhow_files::mirrored::write(&file, format!("{generation}\n").as_bytes(), Access::Public);
-            duties.report(&format!("saving the cluster's generation in `{}`", file.display()), saved);
+            duties.report(&saving, saved);
         }
-        if !matches!(stop.or(generations.changed()).await, Some(Ok(()))) {
-            return;
+        tokio::select! {
+            Some(Ok(())) = stop.or(generations.changed()) => {}
+            Some(()) = stop.or(duties.until_retry(&saving)) => {}
+            else => return,
         }
     }
 }

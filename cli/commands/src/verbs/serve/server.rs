@@ -278,14 +278,18 @@ pub(crate) fn announce(server: &Server, path: &Path) -> anyhow::Result<()> {
 /// Renews the cluster's entries in the kubeconfig whenever control nodes come or go, or its certificate was renewed. Never
 /// ends.
 pub(crate) async fn keep_kubeconfig(server: &Server, path: &Path) {
+    const DUTY: &str = "updating the kubeconfig";
     let mut kubeconfigs = server.kubeconfigs();
-    while kubeconfigs.changed().await.is_ok() {
+    loop {
+        // The server ends first only when it is stopped, and whoever stops it drops this.
+        tokio::select! {
+            Ok(()) = kubeconfigs.changed() => {}
+            () = server.duties().until_retry(DUTY) => {}
+        }
         let text = kubeconfigs.borrow_and_update().clone();
         let written = tokio::task::block_in_place(|| kubeconfig::write(path, &text, Current::Keep));
-        server.duties().report("updating the kubeconfig", written.map_err(|err| format!("{err:#}")));
+        server.duties().report(DUTY, written.map_err(|err| format!("{err:#}")));
     }
-    // The server ends first only when it is stopped, and whoever stops it has dropped this.
-    std::future::pending().await
 }
 
 /// Where a control node keeps its part of a data directory.
