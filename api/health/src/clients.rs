@@ -11,11 +11,16 @@ pub const CONDITION: &str = "dhow.dev/ServingUnconfirmed";
 /// The fewest requests from which a share says anything.
 const REQUESTS_MIN: u64 = 10;
 /// Shares of abandoned requests, in percent. A verdict ends at half of [`FREQUENT`].
-const RARE: u64 = 10;
+const RARE: u64 = 2;
 const FREQUENT: u64 = 50;
 const NEARLY_ALL: u64 = 90;
 /// The samples with abandoned requests that a warning needs. Clients that all leave at one moment cause only one.
 const SAMPLES_MIN: u32 = 3;
+/// The samples with answered requests that show what is usual. The visit of one page is not enough.
+const HISTORY_MIN: u64 = 4;
+/// The factor by which the abandoned requests of a sample must exceed the usual number. When only the other requests stop,
+/// long polls reach a high share, but not a higher number.
+const JUMP_MIN: u64 = 5;
 
 /// The reasons of [`CONDITION`]. The greatest is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,6 +58,8 @@ pub struct AbandonmentJudge {
     predecessors: Outcomes,
     /// The requests of this run, apart from those of unusual times.
     usual: Outcomes,
+    /// The samples of `usual` in which a request was answered.
+    answering_samples: u64,
     /// Whether abandoned requests have ever been rare in this run. It is then no longer compared with its predecessors.
     has_done_well: bool,
     window: work::Judge,
@@ -77,11 +84,16 @@ impl AbandonmentJudge {
             return;
         }
         self.usual = self.usual.plus(sample);
+        self.answering_samples += u64::from(sample.succeeded > 0);
         let earlier = self.usual.minus(recent);
         let is_rare = |history: Outcomes| history.total() >= REQUESTS_MIN && !reaches(history, RARE);
         self.has_done_well |= is_rare(earlier);
         let has_jumped = reaches(recent, FREQUENT) && is_rare(self.predecessors) && !self.has_done_well;
-        if has_jumped || (reaches(recent, NEARLY_ALL) && is_rare(earlier)) {
+        let has_stopped_answering = reaches(recent, NEARLY_ALL)
+            && is_rare(earlier)
+            && self.answering_samples >= HISTORY_MIN
+            && sample.failed * self.answering_samples > earlier.failed * JUMP_MIN;
+        if has_jumped || has_stopped_answering {
             self.usual = earlier;
             self.unusual_samples = 1;
         }
@@ -111,12 +123,17 @@ mod tests {
             ("long polls", (0, 0), &[(50, 0, 20)][..], Some((RequestsAbandoned, 100))),
             ("long polls after a rollout", (50, 900), &[(50, 0, 20)], Some((RequestsAbandoned, 100))),
             ("long polls beside pages", (0, 0), &[(50, 20, 5), (50, 0, 5)], Some((RequestsAbandoned, 100))),
+            ("a page, and then its long polls", (0, 0), &[(2, 30, 0), (50, 0, 1)], Some((RequestsAbandoned, 100))),
+            ("pages stop, and long polls go on", (0, 0), &[(50, 99, 1), (50, 0, 1)], Some((RequestsAbandoned, 100))),
+            ("a rollout while only long polls go on", (900, 30), &[(50, 0, 20)], Some((RequestsAbandoned, 100))),
+            ("a busy server hangs", (0, 0), &[(50, 99, 1), (9, 0, 100)], Some((ClientsGiveUp, 100))),
+            ("a quiet server hangs", (0, 0), &[(12, 1, 0), (12, 0, 1)], Some((ClientsGiveUp, 100))),
             ("some clients cancel", (900, 0), &[(50, 20, 0), (50, 14, 6)], None),
             ("half of them cancel", (900, 0), &[(50, 20, 0), (50, 10, 10)], Some((RequestsAbandoned, 50))),
             ("all streams end at once", (0, 0), &[(50, 1, 0), (1, 0, 500), (50, 0, 0)], Some((RequestsAbandoned, 99))),
             ("too few to judge", (900, 0), &[(9, 0, 1)], None),
             ("a slower version", (900, 9), &[(3, 8, 12)], Some((ClientsGiveUp, 60))),
-            ("it has become slow", (0, 0), &[(2, 10, 0), (500, 0, 20)], Some((ClientsGiveUp, 100))),
+            ("it has become slow", (0, 0), &[(4, 10, 0), (500, 0, 20)], Some((ClientsGiveUp, 100))),
             ("it recovers", (0, 0), &[(9, 10, 0), (50, 0, 20), (6, 20, 0)], None),
             ("and relapses", (0, 0), &[(9, 10, 0), (50, 0, 20), (20, 20, 0), (9, 0, 20)], Some((ClientsGiveUp, 100))),
         ] {
