@@ -53,7 +53,7 @@ pub use policy::Verifier;
 pub use policy::denials::Denial;
 pub use policy::egress::Egress;
 pub use policy::loopback::LoopbackRoutes;
-pub use record::{ClientReading, ClientRecord, Demand, Failure, OpenRequest, Outcome, PATIENCE_MIN};
+pub use record::{ClientReading, ClientRecord, Demand, Failure, OpenRequest, Outcome, PATIENCE_MIN, STALL_MIN};
 pub use stream::coalescing::coalesce_writes;
 pub use stream::peer::Peer;
 pub use stream::remote_stream::{Accepted, LINK_WINDOW_BYTES};

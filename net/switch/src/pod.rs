@@ -637,6 +637,14 @@ impl PodNet {
     pub fn resolve(&self, name: &str) -> Resolving {
         self.switch.resolve_for(&self.pod, name)
     }
+
+    /// The same for a guest's own sockets. The container's record counts a failure as a connection that failed.
+    pub fn resolve_counted(&self, name: &str) -> impl Future<Output = Result<Vec<IpAddr>, NetError>> + use<> {
+        let (resolving, record, name) = (self.resolve(name), self.record.clone(), name.to_owned());
+        async move {
+            resolving.await.inspect_err(|error| record.iter().for_each(|record| record.count_dial(&name, Some(error))))
+        }
+    }
 }
 
 /// A TCP address that a pod's socket has taken, to listen on it or to connect from it. Dropping it frees the address.

@@ -23,6 +23,9 @@ pub(crate) const UNREAD_MAX: Duration = Duration::from_secs(120);
 /// A client that has ended its side of the connection has left, unless its response began within this time. TCP does not
 /// tell it from one that still listens, and hardly any client gives up sooner.
 pub const PATIENCE_MIN: Duration = Duration::from_millis(250);
+/// A program that writes nothing of a body of declared length for this time has stalled. If its client then leaves, the
+/// response is cut, not abandoned. Servers that limit the rate of a download write more often.
+pub const STALL_MIN: Duration = Duration::from_secs(3);
 /// Maximum length of the description of a failed outgoing connection. A longer one is truncated.
 const FAILURE_BYTES_MAX: usize = 600;
 
@@ -42,7 +45,7 @@ pub enum Failure {
     Status(u16),
     /// The program closed the connection without a response.
     Dropped,
-    /// The response ended before its body was complete.
+    /// The response ended or stalled before its body was complete.
     Cut,
     /// The program accepted the connection, but did not read the request.
     Unread,
@@ -104,8 +107,14 @@ struct Counts {
     first_failure: Option<Time>,
     /// Boxed, because dormant handlers have none.
     sockets: Option<Box<SocketCounts>>,
-    dials: Outcomes,
-    last_failed_dial: Box<str>,
+    /// Boxed for the same reason.
+    dials: Option<Box<Dials>>,
+}
+
+#[derive(Debug, Default)]
+struct Dials {
+    outcomes: Outcomes,
+    last_failure: String,
 }
 
 #[derive(Debug, Default)]
@@ -157,7 +166,7 @@ impl ClientRecord {
 
     pub(crate) fn count_dial(&self, to: &dyn Display, error: Option<&dyn Display>) {
         let Some(error) = error else {
-            self.counts.lock().dials.succeeded += 1;
+            self.counts.lock().dials.get_or_insert_default().outcomes.succeeded += 1;
             return;
         };
         // The guest chooses the host name.
@@ -165,13 +174,14 @@ impl ClientRecord {
         failure.truncate(failure.floor_char_boundary(FAILURE_BYTES_MAX));
         failure.retain(|c| !c.is_control());
         let mut counts = self.counts.lock();
-        counts.dials.failed += 1;
-        counts.last_failed_dial = failure.into();
+        let dials = counts.dials.get_or_insert_default();
+        dials.outcomes.failed += 1;
+        dials.last_failure = failure;
     }
 
     /// Describes the last outgoing connection that failed.
     pub fn last_failed_dial(&self) -> String {
-        self.counts.lock().last_failed_dial.to_string()
+        self.counts.lock().dials.as_ref().map(|dials| dials.last_failure.clone()).unwrap_or_default()
     }
 
     /// Ends the exchanges whose end the program has not noticed: unread requests, and those whose clients have left. It
@@ -202,7 +212,7 @@ impl ClientRecord {
             opaque: counts.sockets.as_mut().map(|sockets| sockets.opaque.read(now)),
             unread_opaque: counts.sockets.as_ref().map_or(0, |sockets| sockets.unread_opaque),
             silent: counts.sockets.as_ref().map_or(0, |sockets| sockets.silent + sockets.queued()),
-            dials: counts.dials,
+            dials: counts.dials.as_ref().map(|dials| dials.outcomes).unwrap_or_default(),
         }
     }
 

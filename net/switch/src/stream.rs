@@ -321,6 +321,14 @@ impl Stream {
 
     /// Ready when [`Stream::writable_bytes`] is not zero.
     pub fn poll_writable(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let polled = self.poll_room(cx);
+        if polled.is_pending() {
+            self.tap.iter().for_each(|tap| tap.blocked());
+        }
+        polled
+    }
+
+    fn poll_room(&self, cx: &mut Context<'_>) -> Poll<()> {
         if self.reduced_room(Some(cx)) == Some(0) {
             return Poll::Pending;
         }

@@ -139,7 +139,7 @@ impl<T: Send> ip_name_lookup::HostWithStore<T> for Sockets {
         if !store.with(|mut access| access.get().grants.allows_lookup(&name)) {
             return Ok(Err(LookupError::AccessDenied));
         }
-        let resolving = store.with(|mut access| access.get().net.resolve(&name));
+        let resolving = store.with(|mut access| access.get().net.resolve_counted(&name));
         Ok(match resolving.await {
             Ok(addresses) => Ok(addresses.into_iter().map(IpAddress::from).collect()),
             Err(NetError::NameNotFound) => Err(LookupError::NameUnresolvable),

@@ -42,6 +42,8 @@ pub struct Observer {
     is_pipelined: bool,
     /// Whether the current response declares no end.
     ends_with_close: bool,
+    /// Whether the current response declares its length.
+    has_length: bool,
     has_stopped: bool,
 }
 
@@ -70,6 +72,11 @@ impl Observer {
     /// Whether closing now would complete the current response. Any other that has begun would be cut short.
     pub fn ends_with_close(&self) -> bool {
         self.ends_with_close
+    }
+
+    /// Whether the current response declares its length, which an event stream cannot.
+    pub fn has_length(&self) -> bool {
+        self.has_length
     }
 
     /// Whether the server has read the last request to its end.
@@ -116,6 +123,7 @@ impl Observer {
                     let is_empty = self.heads & 1 == 1 || matches!(self.status, 204 | 304);
                     let body = if is_empty { Body::Length(0) } else { body.unwrap_or(Body::UntilClose) };
                     self.ends_with_close = body == Body::UntilClose;
+                    self.has_length = matches!(body, Body::Length(_));
                     self.responses.begin_body(body);
                     self.heads >>= 1;
                     self.unanswered -= 1;

@@ -1,6 +1,6 @@
 //! Writes a container's record from the bytes of the connections that its guest accepts. It never changes or delays them.
 
-use super::{ClientRecord, Counts, Failure, Outcome, PATIENCE_MIN, UNREAD_MAX};
+use super::{ClientRecord, Counts, Failure, Outcome, PATIENCE_MIN, STALL_MIN, UNREAD_MAX};
 use crate::edges::Edge;
 use crate::error::ReadError;
 use crate::pod::listener::Queue;
@@ -57,6 +57,7 @@ impl TappedPort {
             exchange: Exchange::None,
             since: Instant::now(),
             unread_since: None,
+            paused_since: None,
             client_end: None,
             is_from_ingress,
         };
@@ -90,6 +91,8 @@ struct Connection {
     since: Instant,
     /// The first review that found the next request unread.
     unread_since: Option<Instant>,
+    /// The last write of an unfinished body of declared length, unless the guest has since waited for its client.
+    paused_since: Option<Instant>,
     /// The end of the client's stream, once the guest has been told of it.
     client_end: Option<ReadError>,
     is_from_ingress: bool,
@@ -136,6 +139,15 @@ impl Tap {
         let (observer, connection) = &mut *self.0.lock();
         let mut now = None;
         observer.handle_sent(bytes, |event| connection.handle(*now.get_or_insert_with(Instant::now), event));
+        let owes_bytes = matches!(connection.exchange, Exchange::Responding(_)) && observer.has_length();
+        // A response may follow the pace of an upload.
+        let is_pause = owes_bytes && observer.is_request_complete();
+        connection.paused_since = is_pause.then(|| now.unwrap_or_else(Instant::now));
+    }
+
+    /// Notes that the guest cannot write until its client reads.
+    pub(crate) fn blocked(&self) {
+        self.0.lock().1.paused_since = None;
     }
 
     /// Notes that the guest has been told that the client sends no more, or has gone.
@@ -150,8 +162,9 @@ impl Tap {
         match connection.phase {
             Phase::Over => {}
             _ if end == ReadError::Reset => {
-                let outcome = connection.is_awaited(observer).then_some(Outcome::Abandoned);
-                connection.advance(Instant::now(), outcome, Phase::Over);
+                let now = Instant::now();
+                let outcome = connection.is_awaited(observer).then(|| connection.departure(now));
+                connection.advance(now, outcome, Phase::Over);
             }
             Phase::Busy if observer.owes_response() => connection.advance(Instant::now(), None, Phase::HalfClosed),
             _ => {}
@@ -177,7 +190,7 @@ impl Tap {
         let is_late = now - connection.since >= BODY_TIMEOUT_MIN;
         let outcome = match connection.exchange {
             Exchange::Responding(_) if observer.ends_with_close() && !connection.has_left(now) => Outcome::Complete,
-            _ if connection.client_end.is_some() || connection.has_left(now) => Outcome::Abandoned,
+            _ if connection.client_end.is_some() || connection.has_left(now) => connection.departure(now),
             Exchange::Responding(_) if is_late && stream.writable_bytes() == 0 => Outcome::Abandoned,
             Exchange::Responding(_) => Outcome::Failed(Failure::Cut),
             _ if is_late && !observer.is_request_complete() => Outcome::Abandoned,
@@ -191,7 +204,7 @@ impl Tap {
         let (observer, connection) = &mut *self.0.lock();
         if connection.is_awaited(observer) {
             if connection.has_left(now) {
-                connection.advance(now, Some(Outcome::Abandoned), connection.phase);
+                connection.advance(now, Some(connection.departure(now)), connection.phase);
             }
             return false;
         }
@@ -236,6 +249,12 @@ impl Connection {
     fn has_left(&self, now: Instant) -> bool {
         let is_slow = now - self.since >= PATIENCE_MIN || self.port.record.is_behind.load(Ordering::Relaxed);
         is_slow && self.input().has_ended
+    }
+
+    /// Returns the outcome of an exchange whose client has left.
+    fn departure(&self, now: Instant) -> Outcome {
+        let has_stalled = self.paused_since.is_some_and(|since| now - since >= STALL_MIN);
+        if has_stalled { Outcome::Failed(Failure::Cut) } else { Outcome::Abandoned }
     }
 
     fn handle(&mut self, now: Instant, event: Event) {

@@ -4,6 +4,7 @@ use super::{at, pod, switch};
 use bytes::Bytes;
 use dhow_switch::{ClientRecord, Refusal, Stream};
 use std::sync::Arc;
+use std::task::{Context, Waker};
 use std::time::Duration;
 use tokio::time::advance;
 
@@ -36,7 +37,14 @@ async fn outcomes_and_load_follow_the_bytes() {
         ("client GET GET 200 begin shutdown close", "succeeded=1 failed=1 Cut"),
         ("client GET stream wait close", "succeeded=1"),
         ("client GET begin vanish close", "abandoned=1"),
-        ("client GET begin end wait close", "abandoned=1"),
+        ("client GET begin end tick close", "abandoned=1"),
+        // A body of declared length may stall, unless it waits for its client.
+        ("client GET begin wait end review close", "failed=1 Cut"),
+        ("client GET begin wait leave close", "failed=1 Cut"),
+        ("client GET begin wait vanish close", "failed=1 Cut"),
+        ("client GET chunks wait end review close", "abandoned=1"),
+        ("client GET flood wait end review close", "abandoned=1"),
+        ("client PUT begin wait end review close", "abandoned=1"),
         // A client may give up, as on a long poll. One that only ends its side gets a prompt response.
         ("ingress GET wait leave close wait", "abandoned=1"),
         ("ingress GET leave 502 wait", "abandoned=1"),
@@ -102,6 +110,10 @@ async fn outgoing_connections_count_unless_they_are_for_an_http_request() {
     let dials = record.read().dials;
     assert_eq!((dials.succeeded, dials.failed), (1, 1));
     assert_eq!(record.last_failed_dial(), "an outgoing request to tcp://10.64.0.3:5433 failed: connection refused");
+
+    worker.resolve_counted("db.default.svc.cluster.local.").await.unwrap_err();
+    assert_eq!(record.read().dials.failed, 2);
+    assert_eq!(dhow_health::work::callee(&record.last_failed_dial()), Some("db.default.svc.cluster.local."));
 }
 
 async fn play(script: &str) -> String {
@@ -147,6 +159,13 @@ async fn play(script: &str) -> String {
             ("end", _) => clients[0].shutdown_write(),
             ("vanish", _) => clients.clear(),
             ("begin", _) => pass(&servers[0], &clients[0], "HTTP/1.1 200\r\ncontent-length: 2\r\n\r\na"),
+            ("chunks", _) => pass(&servers[0], &clients[0], "HTTP/1.1 200\r\ntransfer-encoding: chunked\r\n\r\n"),
+            ("flood", _) => {
+                pass(&servers[0], &clients[0], "HTTP/1.1 200\r\ncontent-length: 999999999\r\n\r\n");
+                while servers[0].poll_writable(&mut Context::from_waker(Waker::noop())).is_ready() {
+                    servers[0].try_write(vec![0; servers[0].writable_bytes()].into()).unwrap();
+                }
+            }
             ("rest", _) => pass(&servers[0], &clients[0], "b"),
             ("stream", _) => pass(&servers[0], &clients[0], "HTTP/1.1 200\r\n\r\na"),
             (status, _) => pass(&servers[0], &clients[0], &format!("HTTP/1.1 {status}\r\ncontent-length: 0\r\n\r\n")),

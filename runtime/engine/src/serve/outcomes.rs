@@ -2,11 +2,11 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
-use dhow_switch::{ClientRecord, Edge, Failure, Outcome, PATIENCE_MIN, Peer};
+use dhow_switch::{ClientRecord, Edge, Failure, Outcome, PATIENCE_MIN, Peer, STALL_MIN};
 use http::{Method, Request, Response, StatusCode, header};
 use hyper::body::{Body, Frame, SizeHint};
 use tokio::time::Instant;
@@ -62,7 +62,7 @@ impl Exchange {
         } else if is_empty {
             self.end(Outcome::Complete);
         }
-        response.map(|body| CountedBody { body, missing, exchange: self })
+        response.map(|body| CountedBody { body, missing, paused_since: None, exchange: self })
     }
 
     fn has_client_ended(&self) -> bool {
@@ -93,6 +93,8 @@ pub(super) struct CountedBody {
     body: WasiBody,
     /// The bytes that its declared length still demands. Hyper polls no further once it has them.
     missing: Option<u64>,
+    /// The time from which its client has waited for those bytes.
+    paused_since: Option<Instant>,
     exchange: Exchange,
 }
 
@@ -101,7 +103,7 @@ impl CountedBody {
     pub(super) fn uncounted(body: WasiBody) -> Self {
         let exchange =
             Exchange { caller: None, begun: Instant::now(), time: Duration::ZERO, is_head: false, has_upload: false };
-        Self { body, missing: None, exchange }
+        Self { body, missing: None, paused_since: None, exchange }
     }
 
     fn finish(&mut self) {
@@ -117,6 +119,8 @@ impl Drop for CountedBody {
     fn drop(&mut self) {
         if self.exchange.caller.is_some() && self.body.is_end_stream() {
             self.finish();
+        } else if self.paused_since.is_some_and(|since| since.elapsed() >= STALL_MIN) {
+            self.exchange.fail(Failure::Cut);
         }
     }
 }
@@ -126,7 +130,13 @@ impl Body for CountedBody {
     type Error = Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Error>>> {
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(cx));
+        let Poll::Ready(frame) = Pin::new(&mut self.body).poll_frame(cx) else {
+            if self.missing.is_some() {
+                self.paused_since.get_or_insert_with(Instant::now);
+            }
+            return Poll::Pending;
+        };
+        self.paused_since = None;
         match frame.as_ref().map(|frame| frame.as_ref().map(Frame::data_ref)) {
             Some(Ok(Some(data))) => {
                 self.missing = self.missing.map(|missing| missing.saturating_sub(data.len() as u64));

@@ -94,7 +94,7 @@ impl Guest {
             Ok(ip) => Ok(vec![ip]),
             Err(_) if name.is_empty() || name.len() > NAME_BYTES_MAX || !name.is_ascii() => Err(Errno::Inval),
             Err(_) if !self.services.dialer.grants.allows_lookup(name) => Err(Errno::Acces),
-            Err(_) => return Box::pin(self.net().resolve(name).map_err(errno)),
+            Err(_) => return Box::pin(self.net().resolve_counted(name).map_err(errno)),
         }))
     }
 }

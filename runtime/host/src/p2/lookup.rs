@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
-use dhow_switch::{NetError, Resolving};
+use dhow_switch::NetError;
 use wasmtime::component::Resource;
 use wasmtime_wasi::p2::bindings::sockets::network::{ErrorCode, IpAddress, Network};
 use wasmtime_wasi::p2::{DynPollable, Pollable, SocketError, subscribe};
@@ -18,7 +18,7 @@ use crate::socket::SocketsView;
 #[expect(unreachable_pub, reason = "the generated bindings re-export it")]
 pub enum Addresses {
     /// The network has not answered yet.
-    Asked(Pin<Box<Resolving>>),
+    Asked(Pin<Box<dyn Future<Output = Result<Vec<IpAddr>, NetError>> + Send>>),
     /// What is left to read.
     Answered(std::vec::IntoIter<IpAddr>),
     /// There is no answer.
@@ -65,7 +65,7 @@ impl Host for SocketsView<'_> {
                 return Err(ErrorCode::InvalidArgument.into());
             }
             Err(_) if !self.grants.allows_lookup(&name) => return Err(ErrorCode::AccessDenied.into()),
-            Err(_) => Addresses::Asked(Box::pin(self.net.resolve(&name))),
+            Err(_) => Addresses::Asked(Box::pin(self.net.resolve_counted(&name))),
         };
         Ok(self.table.push(addresses)?)
     }
