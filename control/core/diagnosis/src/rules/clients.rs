@@ -20,7 +20,7 @@ pub(super) fn unconfirmed(cluster: &Snapshot, pod: &Tree) -> Option<Problem> {
         Doubt::NotListening if cluster.age_ms(state, "lastTransitionTime") < super::GRACE_MS => return None,
         Doubt::NotListening => Problem::expected("NotListening", "Does not listen on its port").next(
             "Check that the program listens on its `containerPort`, and on `0.0.0.0` rather than `127.0.0.1`. \
-             A rollout in waves waits for that.",
+             A rollout in waves or steps waits for that.",
         ),
         Doubt::RequestsAbandoned => Problem::expected("RequestsAbandoned", "Clients leave before the response ends")
             .next("That is normal for long polls and event streams. Otherwise the program is too slow, or hangs."),

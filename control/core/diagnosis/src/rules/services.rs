@@ -22,6 +22,9 @@ const COMPARED_MAX: usize = 200;
 const PAIRS_MAX: usize = 200_000;
 /// Pods of different workloads whose ports are compared with those of one Service.
 const SAMPLES_MAX: usize = 16;
+/// The problems with which a ready Pod fails its clients.
+const FAILING_CLIENTS: [&str; 6] =
+    ["RequestsFailing", "ConnectionsRefused", "Stuck", "ClientsGiveUp", "ClaimFull", "DatabaseCorrupt"];
 
 /// The declared ports of a Pod, and whether it can have others, by its UID.
 type Ports<'a> = BTreeMap<&'a str, (BTreeSet<String>, bool)>;
@@ -96,7 +99,7 @@ fn blame(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workload
 fn pass_on(found: &mut Findings, service: &Tree, callers: &BTreeSet<Ref>, workload: Ref) {
     let fails = |problem: &&mut Problem| {
         let crashes = problem.severity == Severity::Error && problem.is_crash();
-        crashes || matches!(problem.code, "RequestsFailing" | "ConnectionsRefused" | "ClaimFull" | "DatabaseCorrupt")
+        crashes || FAILING_CLIENTS.contains(&problem.code)
     };
     if let Some(problem) = found.explaining(&workload).filter(fails) {
         problem.affects.extend(callers.iter().cloned().chain([Ref::of(service)]));

@@ -475,6 +475,21 @@ a crash outranks the errors of the proxy:
   traffic: *always
   codes: [OutOfMemory]
   says: ["error: Pod a/x", The proxy answered]
+a stuck server explains the errors of the proxy:
+  HTTPRoute: *route
+  Service: *service
+  Pod: [{metadata: {labels: {app: x}}, status: {conditions: [*ready, {type: dhow.dev/Stuck, status: "True", reason: NotServing}]}}]
+  traffic: *always
+  codes: [Stuck]
+  says: [The proxy answered]
+  omits: targetPort
+so does a server that has become too slow:
+  HTTPRoute: *route
+  Service: *service
+  Pod: [{metadata: {labels: {app: x}}, status: {conditions: [*ready, {type: dhow.dev/ServingUnconfirmed, status: "True", reason: ClientsGiveUp}]}}]
+  traffic: *always
+  codes: [ClientsGiveUp]
+  says: ["error: Pod a/x", The proxy answered]
 a client beyond its rate limit is a note:
   HTTPRoute: *route
   traffic:
