@@ -105,7 +105,8 @@ async fn admission_and_the_registry_say_whether_a_workload_could_start_again() {
     for (collection, object, words) in [
         (format!("{CORE}/limitranges"), range, "maximum memory usage"),
         (quotas.clone(), json!({"spec": {"hard": {"limits.cpu": "1"}}}), "must specify limits.cpu"),
-        (quotas, json!({"spec": {"hard": {"limits.memory": "32Mi"}}}), "exceeded quota: x"),
+        (quotas.clone(), json!({"spec": {"hard": {"limits.memory": "32Mi"}}}), "exceeded quota: x"),
+        (quotas.clone(), json!({"spec": {"hard": {"limits.memory": "100Mi"}}}), "limited: limits.memory=100Mi"),
         (bindings, bind("none"), "ValidatingAdmissionPolicy 'none'"),
     ] {
         let path = add(&admin, &collection, object).await;
@@ -113,6 +114,10 @@ async fn admission_and_the_registry_say_whether_a_workload_could_start_again() {
         admin.delete(&path, None).await.unwrap();
         expect(&viewer, 0, "").await;
     }
+    // The Deployment and the StatefulSet fill this quota, and can still replace their Pods.
+    let path = add(&admin, &quotas, json!({"spec": {"hard": {"pods": "2"}}})).await;
+    expect(&viewer, all - 2, "used: pods=2, limited: pods=2").await;
+    admin.delete(&path, None).await.unwrap();
     for (level, count) in [("restricted", all), ("privileged", 0)] {
         let labels = json!({"metadata": {"labels": {"pod-security.kubernetes.io/enforce": level}}});
         assert_eq!(request(&admin, Method::PATCH, CORE, Some(labels)).await.0, 200);

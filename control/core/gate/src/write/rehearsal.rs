@@ -9,6 +9,7 @@ use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_state::{Key, Object};
 use dhow_types::Rng;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The result of [`rehearse`].
@@ -21,10 +22,11 @@ pub enum Rehearsal {
     Unknown,
 }
 
-/// Plans the creation of an object that replaces another one. Quotas therefore count none of its resource's existing
-/// objects.
+/// Plans the creation of a Pod or a Job that replaces one of the same controller. Quotas count neither that one, nor
+/// those that will end by themselves.
 pub fn rehearse(ctx: &Context<'_>, kind: &Kind, tree: &Tree) -> Rehearsal {
-    let view = Without { view: ctx.view, resource: kind.resource() };
+    let controller = meta::controller_of(tree).map(|owner| owner.uid).unwrap_or_default();
+    let view = Without { view: ctx.view, resource: kind.resource(), controller };
     let ctx = Context { view: &view, dry_run: true, ..*ctx };
     loop {
         let planned = create(&ctx, kind, meta::namespace(tree), tree.clone());
@@ -52,10 +54,34 @@ pub fn rehearse(ctx: &Context<'_>, kind: &Kind, tree: &Tree) -> Rehearsal {
     }
 }
 
-/// A view whose namespaces have no objects of one resource.
+/// A view in which no name of one resource is taken, and which lists only its [lasting](Self::lasting) objects.
 struct Without<'a> {
     view: &'a dyn View,
     resource: String,
+    /// The UID of the new object's controller.
+    controller: String,
+}
+
+impl Without<'_> {
+    /// Returns the objects that the new one has to fit beside. Jobs and their Pods only delay it.
+    fn lasting(&self, namespace: &str) -> Vec<Arc<Object>> {
+        let jobs = self.view.list_in("jobs.batch", namespace);
+        let jobs: BTreeSet<&String> = jobs.iter().map(|job| &job.index.uid).collect();
+        let ends = |object: &Object| {
+            let index = &object.index;
+            index.deleting || jobs.contains(&index.uid) || index.owners.iter().any(|owner| jobs.contains(owner))
+        };
+        let is_replaced = |pod: &Arc<Object>| {
+            pod.index.owners.contains(&self.controller)
+                && !matches!(pod.part("status.phase").as_str(), Some("Succeeded" | "Failed"))
+        };
+        let mut objects = self.view.list_in(&self.resource, namespace);
+        objects.retain(|object| !ends(object));
+        if let Some(replaced) = objects.iter().position(is_replaced) {
+            objects.swap_remove(replaced);
+        }
+        objects
+    }
 }
 
 impl View for Without<'_> {
@@ -68,7 +94,7 @@ impl View for Without<'_> {
     }
 
     fn list_in(&self, resource: &str, namespace: &str) -> Vec<Arc<Object>> {
-        if resource == self.resource { Vec::new() } else { self.view.list_in(resource, namespace) }
+        if resource == self.resource { self.lasting(namespace) } else { self.view.list_in(resource, namespace) }
     }
 
     fn policy(&self) -> Arc<Policy> {
