@@ -129,9 +129,20 @@ pub(crate) struct ContainerRun {
     pub(crate) passed: bool,
     /// The time since which it has been ready and is not being stopped.
     pub(crate) serving_since: Option<Time>,
-    /// The last attempt that has listened on a declared port, and the time at which that became known.
-    pub(crate) listened: Option<(u32, Time)>,
+    /// The declared ports on which its last attempt has listened.
+    pub(crate) listened: Vec<OpenedPort>,
+    /// A declared port on which a client was refused while the container still had time to open it.
+    pub(crate) awaited_port: Option<u16>,
     pub(crate) doubt: Option<Box<ClientDoubt>>,
+}
+
+/// A port on which an attempt has listened, whether or not it still does.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OpenedPort {
+    pub(crate) attempt: u32,
+    pub(crate) port: u16,
+    /// The time at which that became known.
+    pub(crate) since: Time,
 }
 
 impl ContainerRun {
@@ -144,7 +155,8 @@ impl ContainerRun {
             waiting: WaitingReason { reason: waiting, message: String::new() },
             pull_turns: None,
             serving_since: None,
-            listened: None,
+            listened: Vec::new(),
+            awaited_port: None,
             doubt: None,
             attempt: None,
             last: None,

@@ -10,7 +10,7 @@ use dhow_health::{Health, start};
 use dhow_types::Time;
 
 use super::PodRun;
-use crate::container::{ContainerRun, ContainerStep, Halt};
+use crate::container::{ContainerStep, Halt};
 use crate::k8s::Container;
 use crate::status::ConditionReason;
 
@@ -102,12 +102,15 @@ impl PodRun {
         let declares_none = containers().all(|it| it.ports.iter().flatten().next().is_none());
         let is_offered = owner.is_some() || (declares_none && has_listener);
         let is_probed = |it: &Container| it.readiness_probe.is_some() || it.startup_probe.is_some();
-        // Without a probe, a container is starting until it listens, for as long as any step of a start may take.
-        let run = owner.and_then(|owner| self.containers.iter().find(|it| *it.name == *owner.name));
-        let had_listened = run.and_then(ContainerRun::listening_since).is_some_and(|since| first > Some(since));
+        // Without a probe, a container has as long to open each port as any step of a start may take.
+        let run = owner.and_then(|owner| self.containers.iter().position(|it| *it.name == *owner.name));
+        let opened = run.and_then(|run| self.containers[run].listening_since(port));
+        let had_listened = opened.is_some_and(|since| first > Some(since));
         let grace_ms = if has_listener || had_listened || owner.is_some_and(is_probed) { 0 } else { start::STEP_MS };
         if outcomes.failed == 0 || (is_offered && self.had_served(grace_ms, first)) {
             self.worked(now, at, Work::Connections, outcomes, error);
+        } else if let Some(run) = run.filter(|_| opened.is_none() && self.had_served(0, first)) {
+            self.await_port(now, run, port);
         }
     }
 

@@ -32,7 +32,7 @@ impl PodRun {
                 shift(ends);
             }
             container.pull_turns.iter_mut().chain(&mut container.serving_since).for_each(shift);
-            container.listened.iter_mut().map(|(_, since)| since).for_each(shift);
+            container.listened.iter_mut().map(|opened| &mut opened.since).for_each(shift);
             container.misfit.iter_mut().flat_map(|misfit| &mut misfit.until).for_each(shift);
             container.probes.iter_mut().flat_map(|probe| probe.timers()).for_each(shift);
         }

@@ -313,6 +313,9 @@ fn failures_count_only_if_the_pod_was_serving_when_they_happened() {
         ("", "61 fail sample", [true, true]),
         ("", "2 fail 1 listen sample", [false, true]),
         ("", "2 listen 1 fail sample", [true, true]),
+        ("", "2 metrics 1 fail sample", [false, true]),
+        ("", "2 metrics 59 fail sample", [true, true]),
+        ("", "2 metrics 9 listen 1 fail sample", [true, true]),
         ("", "2 listen 60 crash 12 fail sample", [false, true]),
         ("", "60 crash 12 fail sample", [false, true]),
         ("", "60 sibling-crash 1 fail sample", [false, true]),
@@ -320,7 +323,7 @@ fn failures_count_only_if_the_pod_was_serving_when_they_happened() {
         ("", "60 initialized 2 fail sample", [false, true]),
     ] {
         let mut pod = pod(json!({}));
-        pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80}]);
+        pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80}, {"containerPort": 90}]);
         if !probe.is_empty() {
             pod["spec"]["containers"][0][probe] = json!({"tcpSocket": {"port": 80}, "periodSeconds": 1});
         }
@@ -331,12 +334,33 @@ fn failures_count_only_if_the_pod_was_serving_when_they_happened() {
             pod["spec"]["containers"].as_array_mut().unwrap().push(json!({"name": "sibling", "image": "hello:1.0"}));
             pod["spec"]["restartPolicy"] = json!("Never");
         }
-        let verdicts = [Work::Connections, Work::Requests].map(|work| fails_after(Sim::new(pod.clone()), work, script));
+        let verdicts = [Work::Connections, Work::Requests].map(|work| {
+            let sim = after(Sim::new(pod.clone()), work, script);
+            sim.told(CONDITION).is_some_and(|it| it.starts_with("True"))
+        });
         assert_eq!(verdicts, expected, "{probe}: {script}");
     }
 }
 
-fn fails_after(mut sim: Sim, work: Work, script: &str) -> bool {
+#[test]
+fn a_second_port_is_awaited_only_while_it_is_wanted_and_may_still_open() {
+    for (script, expected) in [
+        ("2", Some("80 or 90")),
+        ("2 metrics", None),
+        ("2 metrics 1 fail sample 50", Some("80")),
+        ("2 metrics 1 fail sample 9 listen", None),
+        ("2 metrics 1 fail sample 60", None),
+        ("2 fail sample 60", Some("80 or 90")),
+    ] {
+        let mut pod = pod(json!({}));
+        pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80}, {"containerPort": 90}]);
+        let told = after(Sim::new(pod), Work::Connections, script).told(clients::CONDITION);
+        let expected = expected.map(|it| format!("True NotListening Container c does not listen on port {it} yet"));
+        assert_eq!(told.filter(|it| it.starts_with("True")), expected, "{script}");
+    }
+}
+
+fn after(mut sim: Sim, work: Work, script: &str) -> Sim {
     let (outcomes, mut first) = (Outcomes { succeeded: 0, failed: 9 }, None);
     let down = || Some(ProbeOutcome::Failure("refused".into()));
     sim.answer_probes = down();
@@ -350,6 +374,7 @@ fn fails_after(mut sim: Sim, work: Work, script: &str) -> bool {
             "sibling-crash" => sim.exit("sibling", 0, 137),
             "delete" => sim.delete(30),
             "listen" => sim.feed(In::Listening { at: sim.at("c"), attempt: 0, ports: vec![80] }),
+            "metrics" => sim.feed(In::Listening { at: sim.at("c"), attempt: 0, ports: vec![90] }),
             "fail" => first = Some(sim.now),
             "sample" if work == Work::Connections => {
                 sim.strain(Degradation::Connected {
@@ -365,5 +390,5 @@ fn fails_after(mut sim: Sim, work: Work, script: &str) -> bool {
         }
     }
     sim.pass(2_000);
-    sim.told(CONDITION).is_some_and(|it| it.starts_with("True"))
+    sim
 }
