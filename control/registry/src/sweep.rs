@@ -21,7 +21,7 @@ const PUSH_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
 /// Which manifests stay, besides those that a tag names.
 #[derive(Clone, Copy, Debug)]
 pub struct Keep<'a> {
-    /// The digests that something else names, such as a pod.
+    /// The digests that something else names, such as a pod. `REPOSITORY@DIGEST` holds for one repository only.
     pub used: &'a BTreeSet<String>,
     /// The time that a manifest has after its last tag went to another one.
     pub untagged: Duration,
@@ -120,7 +120,8 @@ impl Disk {
         for hex in names_in(&self.manifests_dir(name))? {
             let touched = if_found(fs::metadata(self.manifests_dir(name).join(&hex)))?;
             let touched = touched.map(|found| found.modified()).transpose()?;
-            if used.contains(&format!("sha256:{hex}")) || young.is_some_and(|young| touched > Some(young)) {
+            let is_used = used.contains(&format!("sha256:{hex}")) || used.contains(&format!("{name}@sha256:{hex}"));
+            if is_used || young.is_some_and(|young| touched > Some(young)) {
                 roots.push(hex);
             }
         }

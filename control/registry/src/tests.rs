@@ -195,7 +195,7 @@ async fn a_sweep_removes_what_nothing_names_and_nothing_else() {
     assert_eq!(sweep(&[]), Swept::default(), "two lost their tag a short time ago");
     age(dir.path(), 24 * HOUR);
     // A pod still runs the second version. The third one's blobs are about to be used by another image.
-    let swept = sweep(&[&versions[1]]);
+    let swept = sweep(&[&format!("a/dev@{}", versions[1]), &format!("b/dev@{}", versions[0])]);
     assert_eq!(
         (&swept.manifests[..], swept.blobs),
         (&versions[..1], 3),
@@ -205,6 +205,7 @@ async fn a_sweep_removes_what_nothing_names_and_nothing_else() {
     for (digest, status) in versions.iter().zip([404, 200, 200]) {
         assert_eq!(ask(&registry, "GET", &format!("/v2/a/dev/manifests/{digest}"), b"").await.status, status);
     }
+    assert_eq!(sweep(&[&versions[1]]), Swept::default());
     // Whoever asks for a blob is about to push an image with it.
     let layer = Digest::of(b"two");
     assert_eq!(ask(&registry, "HEAD", &format!("/v2/a/dev/blobs/{layer}"), b"").await.status, 200);

@@ -20,6 +20,9 @@ const GATHER: Duration = Duration::from_secs(5);
 /// pushes 50 MB forty times a day fills 2 GB with it.
 const UNTAGGED_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 
+/// The leading parts of an image's name that are tried as a host and a proxy's prefix. No proxy adds more.
+const NAME_PARTS_MAX: usize = 8;
+
 /// Sweeps now and then, until told to stop.
 pub(crate) async fn run(images: Arc<Images>) {
     let stop = images.store.background_stop.clone();
@@ -76,6 +79,9 @@ pub(super) fn objects(images: &Images) -> Vec<Arc<Object>> {
 }
 
 /// Every digest that stands anywhere in the objects: in a pod's `image`, its status, a template, an annotation.
+///
+/// Only an `imageID` is known to have the image's whole name, and so to need no other repository. Its host may be a
+/// proxy that adds a prefix, so it stands for each tail of its path.
 pub(super) fn digests_in(objects: &[Arc<Object>]) -> BTreeSet<String> {
     const PREFIX: &str = "sha256:";
     // The status of a Node lists the images that it has cached, also those that nothing needs.
@@ -84,9 +90,18 @@ pub(super) fn digests_in(objects: &[Arc<Object>]) -> BTreeSet<String> {
         _ => Some(&object.json()[..]),
     });
     let texts = texts.filter_map(|text| std::str::from_utf8(text).ok());
-    let found =
-        texts.flat_map(|text| text.match_indices(PREFIX).map(move |(at, _)| text.get(at..at + PREFIX.len() + 64)));
-    found.flatten().map(str::to_owned).collect()
+    let mut digests = BTreeSet::new();
+    for (text, at) in texts.flat_map(|text| text.match_indices(PREFIX).map(move |(at, _)| (text, at))) {
+        let Some(digest) = text.get(at..at + PREFIX.len() + 64) else { continue };
+        let value = text[..at].strip_suffix('@').and_then(|before| before.rsplit_once('"'));
+        let Some((_, name)) = value.filter(|(field, _)| field.ends_with(r#""imageID":"#)) else {
+            digests.insert(digest.to_owned());
+            continue;
+        };
+        let tails = std::iter::successors(Some(name), |name| Some(name.split_once('/')?.1));
+        digests.extend(tails.take(NAME_PARTS_MAX).map(|repository| format!("{repository}@{digest}")));
+    }
+    digests
 }
 
 #[cfg(test)]
@@ -109,6 +124,9 @@ mod tests {
         ];
         let digests = digests_in(&objects);
         assert!(digests.contains(&format!("sha256:{hex}")) && digests.len() <= 2, "{digests:?}");
+        let pod = format!(r#"{{"metadata":{{"name":"p"}},"status":{{"imageID":"host:1/a/b@sha256:{hex}"}}}}"#);
+        let tails = ["host:1/a/b", "a/b", "b"].map(|repository| format!("{repository}@sha256:{hex}"));
+        assert_eq!(digests_in(&[object(pod)]), BTreeSet::from(tails));
         let node = format!(r#"{{"metadata":{{"name":"n"}},"status":{{"images":[{{"names":["a@sha256:{hex}"]}}]}}}}"#);
         let node = Object::restore(Key::new("nodes", "", "n"), Revision(1), node.into()).unwrap();
         assert_eq!(digests_in(&[Arc::new(node)]), BTreeSet::new());
