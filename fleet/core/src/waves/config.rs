@@ -11,6 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Phase, Record, Status};
 
+/// The annotation of a revision's copy that names its original.
+pub const COPY_OF: &str = "dhow.dev/copy-of";
 /// The time without another change after which changed objects become a revision. It only keeps the first wave from
 /// starting on half of an upgrade.
 pub const SETTLE_MS: u64 = 5_000;

@@ -3,13 +3,11 @@
 use crate::plan::names_from;
 use dhow_api::meta;
 use dhow_fleet::waves::ENABLED;
-use dhow_fleet::waves::config::Ledger;
+use dhow_fleet::waves::config::{COPY_OF, Ledger};
 use dhow_state::Object;
 use serde_json::json;
 use std::sync::{Arc, OnceLock};
 
-/// The annotation of a revision's copy that names its original.
-pub(crate) const COPY_OF: &str = "dhow.dev/copy-of";
 /// The annotation of a ConfigMap that names the DaemonSet whose [`Ledger`] it has, and the key of that.
 pub(crate) const LEDGER_OF: &str = "dhow.dev/revisions-of";
 pub(crate) const LEDGER: &str = "revisions.json";

@@ -18,7 +18,7 @@ mod policy;
 mod quota;
 mod reporter;
 pub(super) mod volumes;
-mod waves;
+pub(super) mod waves;
 
 use super::{Context, Part};
 use crate::access::certificates::{POD_REQUESTS, TRUST_BUNDLES};

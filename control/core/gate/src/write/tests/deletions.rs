@@ -41,6 +41,31 @@ fn a_running_pod_is_deleted_gracefully() {
 }
 
 #[test]
+fn only_the_cluster_deletes_the_copies_of_a_daemon_set() {
+    let mut cluster = Cluster::new();
+    let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": pod("p")["spec"]});
+    let spec = json!({"selector": {"matchLabels": {"a": "b"}}, "template": template});
+    let set = cluster.create("daemonsets.apps", json!({"metadata": {"name": "till"}, "spec": spec})).unwrap();
+    let user = User { name: "ann".into(), groups: Vec::new(), ..super::nodes::agent("n1") };
+    for (resource, uid, annotation, is_user, is_refused) in [
+        ("configmaps", meta::uid(&set), "dhow.dev/copy-of", true, true),
+        ("secrets", meta::uid(&set), "dhow.dev/copy-of", true, true),
+        ("configmaps", meta::uid(&set), "dhow.dev/copy-of", false, false),
+        ("configmaps", meta::uid(&set), "example.com/other", true, false),
+        ("configmaps", "an-earlier-set", "dhow.dev/copy-of", true, false),
+    ] {
+        let owner =
+            json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "till", "uid": uid, "controller": true});
+        let metadata = json!({"generateName": "c-", "annotations": {annotation: "c"}, "ownerReferences": [owner]});
+        let copy = cluster.create(resource, json!({"metadata": metadata})).unwrap();
+        cluster.user = is_user.then(|| user.clone());
+        let code = cluster.delete(resource, meta::name(&copy), &DeleteOptions::default()).err().map(|it| it.code);
+        assert_eq!(code, is_refused.then_some(403), "{resource} {uid} {annotation} {is_user}");
+        cluster.user = None;
+    }
+}
+
+#[test]
 fn finalizers_keep_an_object() {
     let mut cluster = Cluster::new();
     cluster.create("configmaps", json!({"metadata": {"name": "a", "finalizers": ["ex.io/f"]}})).unwrap();
