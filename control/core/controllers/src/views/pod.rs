@@ -86,6 +86,8 @@ pub(crate) struct Pod {
     pub(crate) packs: bool,
     pub(crate) requests: Resources,
     pub(crate) ports: Vec<NamedPort>,
+    /// The number of its containers that declare a TCP port.
+    pub(crate) servers: usize,
     /// The node that is being made free for it.
     pub(crate) nominated: Option<String>,
     /// Whether it may have pods of lower priority evicted.
@@ -210,9 +212,11 @@ impl Pod {
         };
         let containers = json.spec.containers.unwrap_or_default();
         let init = json.spec.init_containers.unwrap_or_default();
-        let ports = containers
-            .iter()
-            .chain(init.iter().filter(|container| container.restart_policy.as_deref() == Some("Always")))
+        let sidecars = init.iter().filter(|container| container.restart_policy.as_deref() == Some("Always"));
+        let lasting = containers.iter().chain(sidecars);
+        let is_tcp = |port: &PortJson| port.protocol.as_deref().is_none_or(|protocol| protocol == "TCP");
+        let servers = lasting.clone().filter(|container| container.ports.iter().flatten().any(is_tcp)).count();
+        let ports = lasting
             .flat_map(|container| container.ports.iter().flatten())
             .filter_map(|port| {
                 Some(NamedPort {
@@ -236,6 +240,7 @@ impl Pod {
             is_unconfirmed,
             is_failing,
             doubt,
+            servers,
             awaits_code,
             has_stale_verdict: unschedulable
                 .as_ref()

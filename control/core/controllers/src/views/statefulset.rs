@@ -81,6 +81,8 @@ pub(crate) struct DaemonSet {
     pub(crate) generation: i64,
     pub(crate) selector: Option<LabelSelector>,
     pub(crate) template: Template,
+    /// The number of its template's containers that declare a TCP port.
+    pub(crate) servers: usize,
     pub(crate) on_delete: bool,
     max_surge: Option<Tree>,
     max_unavailable: Option<Tree>,
@@ -105,8 +107,13 @@ impl DaemonSet {
     pub(super) fn read(object: &Arc<Object>) -> Self {
         let tree = object.tree();
         let rolling = |field: &str| meta::at(&tree, "spec.updateStrategy.rollingUpdate")?.get(field).cloned();
+        let spec = &tree["spec"]["template"]["spec"];
+        let sidecars = meta::list(spec, "initContainers").iter().filter(|init| init["restartPolicy"] == "Always");
+        let is_tcp = |port: &Tree| matches!(meta::text(port, "protocol"), "" | "TCP");
+        let is_server = |container: &&Tree| meta::list(container, "ports").iter().any(is_tcp);
         Self {
             object: Arc::clone(object),
+            servers: meta::list(spec, "containers").iter().chain(sidecars).filter(is_server).count(),
             generation: meta::generation(&tree),
             selector: selector(&tree),
             template: Template::of(meta::at(&tree, "spec.template").unwrap_or(&Tree::Null)),

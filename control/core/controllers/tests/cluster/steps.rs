@@ -4,6 +4,8 @@ use crate::rollouts::{rolling, set_image};
 use crate::world::{World, deployment, reason, serves};
 use dhow_api::{Tree, meta};
 use dhow_controllers::{Measurement, Question};
+use dhow_fleet::{REPORT_ANNOTATION, Report};
+use dhow_health::{clients, work};
 use dhow_state::State;
 use dhow_types::Time;
 use serde_json::json;
@@ -12,9 +14,17 @@ fn world(seed: u64) -> World {
     let mut world = World::new(seed, &["n1", "n2"]);
     let mut tree = deployment("web", 10, "web:1", rolling(json!(1), json!(1)));
     meta::set_annotation(&mut tree, "dhow.dev/rollout-steps", "20% 30s, 50% 1m");
+    set_agents(&mut world, "0.7.0");
     world.create(tree);
     world.settle();
     world
+}
+
+fn set_agents(world: &mut World, version: &str) {
+    let report = json!(Report::new(version.parse().unwrap(), None)).to_string();
+    for node in ["n1", "n2"] {
+        world.edit("nodes", node, |node| meta::set_annotation(node, REPORT_ANNOTATION, &report));
+    }
 }
 
 /// The pods of the second image, and all that serve.
@@ -70,6 +80,62 @@ fn pods_that_fail_go_again() {
         set_image(&mut world, "web:3");
         world.pass(200_000);
         assert_eq!(count(&world), (10, 10), "the next template has its own chance");
+    }
+}
+
+/// Gives the pods of an image a condition, or takes it away if the reason is empty.
+fn report(world: &mut World, image: &str, (kind, reason): (&str, &str)) {
+    for mut pod in world.pods().into_iter().filter(|pod| pod["spec"]["containers"][0]["image"] == image) {
+        let conditions = pod["status"]["conditions"].as_array_mut().unwrap();
+        conditions.retain(|it| it["type"] != kind);
+        conditions.extend((!reason.is_empty()).then(|| json!({"type": kind, "status": "True", "reason": reason})));
+        world.update_status(pod).unwrap();
+    }
+}
+
+const DEAF: (&str, &str) = (clients::CONDITION, "NotListening");
+
+#[test]
+fn pods_that_serve_worse_than_the_old_ones_go_again() {
+    for (fault, why) in [
+        (DEAF, "within the progress deadline"),
+        ((work::CONDITION, "ConnectionsFailing"), "the work of the new pods fails"),
+        ((clients::CONDITION, "ClientsGiveUp"), "clients give up"),
+    ] {
+        for is_old in [false, true] {
+            let mut world = world(1);
+            if is_old {
+                report(&mut world, "web:1", fault);
+            }
+            set_image(&mut world, "web:2");
+            world.pass(10_000);
+            report(&mut world, "web:2", fault);
+            world.pass(700_000);
+            if is_old { assert_eq!(count(&world), (10, 10), "{fault:?}") } else { rolled_back(&world, why) }
+        }
+    }
+}
+
+#[test]
+fn a_step_waits_for_a_listener_only_if_the_old_pods_are_known_to_have_one() {
+    for (case, waits) in [("", true), ("old agents", false), ("new sidecar", false)] {
+        let mut world = world(1);
+        if case == "old agents" {
+            set_agents(&mut world, "0.6.0");
+        }
+        world.edit("deployments.apps", "web", |tree| {
+            let containers = tree["spec"]["template"]["spec"]["containers"].as_array_mut().unwrap();
+            containers[0]["image"] = "web:2".into();
+            let sidecar = json!({"name": "side", "image": "side:1", "ports": [{"containerPort": 9090}]});
+            containers.extend((case == "new sidecar").then_some(sidecar));
+        });
+        world.pass(10_000);
+        report(&mut world, "web:2", DEAF);
+        world.pass(200_000);
+        assert_eq!(count(&world).0, if waits { 2 } else { 10 }, "{case}");
+        report(&mut world, "web:2", (clients::CONDITION, ""));
+        world.pass(200_000);
+        assert_eq!(count(&world), (10, 10), "{case}");
     }
 }
 

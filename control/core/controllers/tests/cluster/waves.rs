@@ -96,6 +96,9 @@ pub(crate) fn apply(world: &mut World, (resource, namespace, name): (&str, &str,
             world.edit(site::RESOURCE, value, |site| site["spec"]["holdUpdates"] = (verb == "hold").into())
         }
         "image" => world.edit(resource, name, |set| set["spec"]["template"] = template("till", value)),
+        "portless" => {
+            world.edit(resource, name, |set| set["spec"]["template"]["spec"]["containers"][0]["ports"] = json!([]))
+        }
         "nowhere" => world.edit(resource, name, |set| meta::set(set, "spec.template.spec.nodeSelector.no", "node")),
         "evict" => world.delete("pods", "default", meta::name(&pod.unwrap()), Propagation::Background),
         "crash" | "reboot" => {
@@ -298,7 +301,7 @@ fn a_daemon_set_updates_site_by_site() {
 
 #[test]
 fn the_pause_begins_when_the_pod_listens_and_its_clients_wait() {
-    let scripts: [Script<'_>; 6] = [
+    let scripts: [Script<'_>; 7] = [
         &[
             ("waves-timeout=5m image=v2", "Observing v2 v2 v1 v1"),
             ("deaf=a1 seconds=100", "Progressing v2 v2 v1 v1"),
@@ -308,6 +311,7 @@ fn the_pause_begins_when_the_pod_listens_and_its_clients_wait() {
         &[("image=v2", "Observing v2 v2 v1 v1"), ("deaf=a1 seconds=100", "Halted v2 v2 v1 v1")],
         // The port has never been in use.
         &[("deaf=a2 seconds=60 image=v2", "Observing v2 v2 v1 v1"), ("deaf=a2 seconds=90", "Complete v2 v2 v2 v2")],
+        &[("portless seconds=200 image=v2", "Observing v2 v2 v1 v1"), ("deaf=a2 seconds=90", "Complete v2 v2 v2 v2")],
         &[("image=v2", "Observing v2 v2 v1 v1"), ("slow=a1", "Halted v2 v2 v1 v1")],
         &[("slow=a2 image=v2", "Observing v2 v2 v1 v1"), ("slow=a2 seconds=90", "Complete v2 v2 v2 v2")],
         &[

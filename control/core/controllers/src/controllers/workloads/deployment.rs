@@ -75,6 +75,8 @@ struct Rollout<'a> {
     stage: Stage,
     /// How long the present step lasts.
     pause_s: u64,
+    /// During a step, the most [servers](Pod::servers) that an old pod is known to run.
+    proven_servers: usize,
     /// The changes of this round by the UID of the replica set: at most one write each.
     changes: BTreeMap<String, SetChange>,
     /// The tree of a set that this round creates.
@@ -138,6 +140,7 @@ impl<'a> Rollout<'a> {
             new,
             stage: Stage::Free,
             pause_s: 0,
+            proven_servers: 0,
             changes: BTreeMap::new(),
             created: None,
             plan: Plan::default(),
@@ -190,7 +193,7 @@ impl<'a> Rollout<'a> {
         let changed = self.changes.get(set.uid()).and_then(|change| change.min_ready_s);
         let min_ready_s = changed.unwrap_or(set.min_ready_s);
         let pods = self.ctx.cache.pods_of(set.uid());
-        let available = pods.filter(|pod| pod.active() && pod.available(min_ready_s, now)).count();
+        let available = pods.filter(|pod| pod.active() && pod.available(min_ready_s, now) && !self.awaits(pod)).count();
         i64::try_from(available).unwrap_or(i64::MAX).min(self.wanted(set))
     }
 

@@ -188,12 +188,15 @@ impl Round<'_> {
         let old = old.filter(|pod| is_completed(self.revision_of(pod)));
         let before = |pod: &Pod| {
             let has_started = pod.ready_since.is_some_and(|since| self.ctx.now.ms_since(since) >= STEP_MS);
+            let health = self.health(pod);
             let excuse = match pod.doubt {
                 Some(Doubt::NotListening) if has_started => Some(Excuse::NotListening),
                 Some(Doubt::ClientsGiveUp) => Some(Excuse::ClientsGiveUp),
+                // Nothing shows that the ports of the new Pod are meant to be open.
+                _ if health == Health::Down || pod.servers < self.set.servers => Some(Excuse::NotListening),
                 _ => None,
             };
-            (self.health(pod), excuse)
+            (health, excuse)
         };
         pods::ailments(stored, spot.name, old.map(|pod| before(pod)))
     }

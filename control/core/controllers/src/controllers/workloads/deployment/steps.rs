@@ -5,8 +5,9 @@
 use super::{Rollout, SetChange};
 use crate::events::Note;
 use crate::metrics::Question;
-use crate::views::{Phase, ReplicaSet, annotation, round_up};
+use crate::views::{Node, Phase, Pod, ReplicaSet, annotation, round_up};
 use dhow_api::kinds::{HTTP_ERRORS, HTTP_METRICS};
+use dhow_fleet::Version;
 use dhow_health::clients::Doubt;
 use dhow_types::Time;
 use std::collections::BTreeSet;
@@ -20,6 +21,8 @@ const FRESH_MS: u64 = 4_000;
 const ERRORS_MORE: f64 = 0.05;
 /// Steps that an annotation may have.
 const STEPS_MAX: usize = 32;
+/// The first release whose agents report [`Doubt::NotListening`].
+const REPORTS_LISTENERS: &str = "0.7.0";
 
 /// A step of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,7 +102,26 @@ impl Rollout<'_> {
             let max = round_up(step.percent, self.deployment.replicas).max(1);
             self.stage = Stage::Step { number: marks.step, max };
             self.pause_s = step.pause_s;
+            self.proven_servers = self.count_proven_servers();
         }
+    }
+
+    fn count_proven_servers(&self) -> usize {
+        let cache = self.ctx.cache;
+        let first: Version = REPORTS_LISTENERS.parse().expect("the constant is a version");
+        let would_report = |pod: &Pod| {
+            let node = pod.node.as_ref().and_then(|name| cache.named::<Node>(name.as_str()));
+            node.and_then(|node| node.agent.report.as_ref()).is_some_and(|report| report.version >= first)
+        };
+        let old = self.old_sets();
+        let pods = old.iter().flat_map(|set| cache.pods_of(set.uid()));
+        let listening = pods.filter(|pod| pod.ready() && pod.doubt != Some(Doubt::NotListening) && would_report(pod));
+        listening.map(|pod| pod.servers).max().unwrap_or(0)
+    }
+
+    /// Checks whether a step waits for a pod to listen. Only the old pods show that declared ports are meant to be open.
+    pub(super) fn awaits(&self, pod: &Pod) -> bool {
+        pod.doubt == Some(Doubt::NotListening) && (1..=self.proven_servers).contains(&pod.servers)
     }
 
     /// Compares the new pods with the old ones, and goes on to the next step when this one has lasted long enough.
@@ -164,8 +186,14 @@ impl Rollout<'_> {
         if new_failed * old_all.max(1) > old_failed * new_all {
             return Some(format!("{new_failed} of {new_all} new pods failed, and {old_failed} of {old_all} old ones"));
         }
-        let has = |set: &str, doubt| self.ctx.cache.pods_of(set).any(|pod| !pod.deleting() && pod.doubt == Some(doubt));
-        if has(new.uid(), Doubt::ClientsGiveUp) && !old.iter().any(|set| has(set, Doubt::ClientsGiveUp)) {
+        let is_new = |fault: fn(&Pod) -> bool| {
+            let has = |set: &str| self.ctx.cache.pods_of(set).any(|pod| !pod.deleting() && fault(pod));
+            has(new.uid()) && !old.iter().any(|set| has(set))
+        };
+        if is_new(|pod| pod.is_failing) {
+            return Some("the work of the new pods fails, but not that of the old ones".to_owned());
+        }
+        if is_new(|pod| pod.doubt == Some(Doubt::ClientsGiveUp)) {
             return Some("clients give up waiting for the new pods, but not for the old ones".to_owned());
         }
         let (requests, errors) = (self.measure(HTTP_METRICS[0]), self.measure(HTTP_ERRORS));
