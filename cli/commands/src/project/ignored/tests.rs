@@ -27,7 +27,7 @@ fn the_sources_are_those_that_git_lists() {
         x/y/z/b1 y/b1 xy/x t/tracked.pem t/other; git add t/tracked.pem"#;
     run(dir.path(), &format!("{PRELUDE}\n{files}"));
     let top = dir.path().join("top");
-    let patterns = r"*.pem|**.pem|?.pem|??.pem|/*.pem|./a.pem|*.pem;!./a.pem|*.pem;!x/*.pem|x/;!x/keep|x/*;!x/keep|x/|/x|y|/y/|x/y|x/**|x/**/|x/**/b1|**/y/*|x**|x/***/b1|*/a.pem|*;!*/;!keep|t/|b[0-9]|b[!0-9]|b[^0-9]|b[]]|b[\]]|b[1-]|b[9-0]|b[[:digit:]-]|b[[:punct:]]|b[[:no:]]|b[1|c\ |c  |c\|#d|\#d|\!e|\*|a\.pem|x\/keep|!|/|*e*e*";
+    let patterns = r"*.pem|**.pem|?.pem|??.pem|/*.pem|./a.pem|*.pem;!./a.pem|*.pem;!x/*.pem|x/;!x/keep|x/*;!x/keep|x/|/x|y|/y/|x/y|x/**|x/**/|x/**/b1|**/y/*|x**|x/***/b1|*/a.pem|*;!*/;!keep|t/|b[0-9]|b[!0-9]|b[^0-9]|b[]]|b[\]]|b[1-]|b[9-0]|b[[:digit:]-]|b[[:punct:]]|b[[:no:]]|b[[:1]|b[[:1]:]|b[1|c\ |c  |c\|#d|\#d|\!e|\*|a\.pem|x\/keep|!|/|*e*e*";
     for ignores_case in [false, true] {
         run(&top, &format!("git config core.ignoreCase {ignores_case}"));
         for pattern in patterns.split('|') {

@@ -95,10 +95,12 @@ impl Bytes {
         loop {
             match (*rest.split_off_first()?, *rest) {
                 (b']', _) if !ranges.is_empty() => return Some(Self { ranges, is_negated }),
-                (b'[', [b':', class @ ..]) => {
-                    let end = class.windows(2).position(|pair| pair == b":]")?;
-                    ranges.extend(class_ranges(&class[..end])?.as_chunks::<2>().0);
-                    *rest = &class[end + 2..];
+                // As in Git, it is a class only if a colon precedes the next `]`.
+                (b'[', [b':', class @ ..])
+                    if let Some(name) = class.split(|byte| *byte == b']').next()?.strip_suffix(b":") =>
+                {
+                    ranges.extend(class_ranges(name)?.as_chunks::<2>().0);
+                    *rest = class.get(name.len() + 2..)?;
                 }
                 (byte, _) => {
                     let first = unescape(byte, rest)?;
