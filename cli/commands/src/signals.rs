@@ -14,13 +14,17 @@ pub(crate) async fn stop_requested() -> std::io::Result<()> {
     stop_signal().await.map(drop)
 }
 
-/// Waits for SIGINT or SIGTERM, and returns which one has come.
-pub(crate) async fn stop_signal() -> std::io::Result<StopSignal> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
-    tokio::select! {
-        _ = terminate.recv() => Ok(StopSignal::Terminate),
-        _ = interrupt.recv() => Ok(StopSignal::Interrupt),
+/// Waits for SIGINT or SIGTERM, and returns which one has come. It catches them from the call on, not from the first poll.
+pub(crate) fn stop_signal() -> impl Future<Output = std::io::Result<StopSignal>> {
+    let terminate = signal(SignalKind::terminate());
+    let interrupt = signal(SignalKind::interrupt());
+    async {
+        let mut terminate = terminate?;
+        let mut interrupt = interrupt?;
+        tokio::select! {
+            _ = terminate.recv() => Ok(StopSignal::Terminate),
+            _ = interrupt.recv() => Ok(StopSignal::Interrupt),
+        }
     }
 }
 

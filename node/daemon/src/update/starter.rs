@@ -62,7 +62,10 @@ fn lock(versions: &Versions) -> io::Result<Option<Lock>> {
 }
 
 async fn supervise(mut starter: Starter, versions: &Versions, agent: &Invocation) -> io::Result<Option<u8>> {
-    let (mut child, mut probe, mut signals) = (None::<Child>, None::<Child>, None);
+    // Before the sockets are taken, because a signal that killed the process would close them.
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    let (mut child, mut probe) = (None::<Child>, None::<Child>);
     let (mut now, mut uptime, mut read_at) = (Time::default(), Duration::ZERO, Instant::now());
     let mut out = Vec::new();
     let mut sockets = systemd::take_sockets();
@@ -111,11 +114,6 @@ async fn supervise(mut starter: Starter, versions: &Versions, agent: &Invocation
                 }
             }
         }
-        // Not before the first start: a handler cannot be removed if this process must become the agent.
-        let (terminate, interrupt) = match &mut signals {
-            Some(signals) => signals,
-            none => none.insert((signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?)),
-        };
         let wait = starter.next_wake().map_or(TICK, |at| Duration::from_millis(at.ms_since(now)).min(TICK));
         let input = tokio::select! {
             biased;

@@ -6,12 +6,15 @@ mod updates;
 use crate::flags::node::NodeArgs;
 use crate::flags::spans::SpanArgs;
 use crate::verbs::serve::Permanent;
+use crate::verbs::serve::restart::Restarts;
 use crate::{output, paths, signals};
 use anyhow::Context as _;
 use dhow_node::Node;
-use dhow_node::update::{Invocation, Role, StarterLink};
+use dhow_node::update::{Invocation, Role, StarterLink, Updates};
+use dhow_spans::Tracer;
 use futures_util::future::OptionFuture;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::time::Duration;
 
 /// How long a node may take to be ready before the user is told. It takes milliseconds.
@@ -66,24 +69,15 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     if Role::of_process() == Role::Probe {
         std::process::exit(i32::from(!probe(&args).await?));
     }
+    // From here on, a signal that killed the process would close the inherited sockets.
+    let mut stop_signal = pin!(signals::stop_signal());
     let (updates, restarts) = args.updates.connect().await?;
-    let (spans, mut options, grace) = (args.spans.start()?, args.node.options()?, args.node.shutdown_grace());
-    let data_dir = args.data_dir()?;
-    let name = first_start::name(args.name.as_deref(), &data_dir)?;
-    let joined = first_start::join(&args.server, args.token.as_deref(), args.token_file.as_deref(), &name, &data_dir)
-        .await
-        .with_context(|| format!("joining `{}` as node `{name}`", args.server))?;
-    let node_ip = match args.node.address(&data_dir).await {
-        Some(ip) => ip,
-        None => dhow_node::address_of_node(&args.server, &data_dir).await,
+    let spans = args.spans.start()?;
+    let grace = args.node.shutdown_grace();
+    let (node, name) = tokio::select! {
+        started = start(&args, updates, &restarts, spans.tracer.clone()) => started?,
+        signal = &mut stop_signal => return restarts.abandon_start(signal).await,
     };
-    let mut config = dhow_node::Config::new(&name, joined, data_dir, node_ip);
-    let name = config.name.to_string();
-    config.spans = spans.tracer.clone();
-    args.node.give_machine(&mut config, &mut options)?;
-    (options.updates, options.move_ports) = (updates, !args.node.has_fixed_address());
-    options.inherited = restarts.inherited();
-    let node = args.node.start(config, options).await?;
     let serve = async {
         ready(&node, &name).await;
         let metrics = node.metrics_addr().map(|address| format!(", metrics at http://{address}/metrics"));
@@ -94,7 +88,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let replaced = OptionFuture::from(restarts.starter().map(StarterLink::replaced));
     let ended = tokio::select! {
         biased;
-        signal = signals::stop_signal() => Some(signal.context("waiting for signals")),
+        signal = stop_signal => Some(signal.context("waiting for signals")),
         Some(()) = replaced => None,
         why = node.revoked() => Some(Err(Permanent(anyhow::anyhow!(why)).into())),
         failed = serve => Some(failed),
@@ -112,6 +106,27 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     let _in_time = tokio::time::timeout(LAST_SPANS, spans.stop()).await;
     // Dropping the runtime would wait for its blocking tasks, while the Pods are down.
     std::process::exit(0)
+}
+
+/// Joins the cluster if necessary, and returns the running node with its name.
+async fn start(args: &Args, updates: Updates, restarts: &Restarts, spans: Tracer) -> anyhow::Result<(Node, String)> {
+    let mut options = args.node.options()?;
+    let data_dir = args.data_dir()?;
+    let name = first_start::name(args.name.as_deref(), &data_dir)?;
+    let joined = first_start::join(&args.server, args.token.as_deref(), args.token_file.as_deref(), &name, &data_dir)
+        .await
+        .with_context(|| format!("joining `{}` as node `{name}`", args.server))?;
+    let node_ip = match args.node.address(&data_dir).await {
+        Some(ip) => ip,
+        None => dhow_node::address_of_node(&args.server, &data_dir).await,
+    };
+    let mut config = dhow_node::Config::new(&name, joined, data_dir, node_ip);
+    let name = config.name.to_string();
+    config.spans = spans;
+    args.node.give_machine(&mut config, &mut options)?;
+    (options.updates, options.move_ports) = (updates, !args.node.has_fixed_address());
+    options.inherited = restarts.inherited();
+    Ok((args.node.start(config, options).await?, name))
 }
 
 /// Tells the starter whether this version would reach a control node, while another one runs.

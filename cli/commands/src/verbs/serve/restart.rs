@@ -4,6 +4,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use dhow_node::Node;
 use dhow_node::update::{InheritedSockets, Installed, StarterLink, Successor, systemd};
 use futures_util::future::{join_all, try_join_all};
@@ -60,6 +61,12 @@ impl Restarts {
             () = prepare => {}
             _ = signals::stop_signal() => {}
         }
+    }
+
+    /// Handles a signal that has come before any node runs. A restart passes the inherited sockets on.
+    pub(super) async fn abandon_start(&self, signal: std::io::Result<StopSignal>) -> anyhow::Result<()> {
+        self.handle_signal(signal.context("waiting for signals")?, &[], Duration::ZERO).await;
+        Ok(())
     }
 
     /// Stops the nodes' slow Pods, and then stores their sockets. It does nothing under a starter of an earlier release.

@@ -18,6 +18,7 @@ use serde_json::Value as Tree;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::pin::pin;
 
 /// More agents than this in one process show nothing that fewer don't.
 const NODES_MAX: u64 = 100;
@@ -45,6 +46,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     if args.detach && std::env::var_os(paths::FOREGROUND_ENV).is_none() {
         return background::start(&data_dir).await;
     }
+    // From here on, a signal that killed the process would close the inherited sockets.
+    let mut stop = pin!(signals::stop_signal());
     let restarts = Restarts::new(dhow_node::update::systemd::take_sockets(), None);
     let spans = args.control.spans.start()?;
     args.node.options()?;
@@ -52,10 +55,14 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     dhow_switch::descriptors::split_with_server();
     let (bind, mut nodes) = (config.bind, Vec::new());
     let address = server::address::Address::of(&config);
-    let server = args.control.start(config, &data_dir, &kubeconfig).await?;
+    let server = tokio::select! {
+        server = args.control.start(config, &data_dir, &kubeconfig) => server?,
+        signal = &mut stop => return restarts.abandon_start(signal).await,
+    };
     let places =
         Places { data_dir, kubeconfig, spans: spans.tracer.clone(), ip: bind.ip(), inherited: restarts.inherited() };
     let served = tokio::select! {
+        signal = stop => signal.context("waiting for signals"),
         served = serve(&args, global, &places, &server, &mut nodes) => served,
         () = args.control.attend(&server, global, address) => Ok(StopSignal::Terminate),
         () = server::keep_kubeconfig(&server, &places.kubeconfig) => Ok(StopSignal::Terminate),
@@ -88,8 +95,6 @@ async fn serve(
     nodes: &mut Vec<Node>,
 ) -> anyhow::Result<StopSignal> {
     let Places { kubeconfig, .. } = places;
-    let stop = signals::stop_signal();
-    tokio::pin!(stop);
     server::announce(server, kubeconfig)?;
     let session =
         Global { kubeconfig: Some(kubeconfig.clone()), namespace: global.namespace.clone(), ..Global::default() }
@@ -113,10 +118,7 @@ async fn serve(
     if lacks_majority {
         output::announce(format!("ready: {}", server.url()));
     }
-    tokio::select! {
-        () = all_ready(&session.client, &names) => {}
-        stopped = &mut stop => return stopped.context("waiting for signals"),
-    }
+    all_ready(&session.client, &names).await;
     if let Err(err) = hardening::trust_own_nodes(&session.client, &names).await.context("labeling the trusted nodes") {
         output::error(&err);
     }
@@ -132,10 +134,8 @@ async fn serve(
     {
         output::error(&err);
     }
-    tokio::select! {
-        stopped = stop => stopped.context("waiting for signals"),
-        () = trust_when_hardened(&session.client, &names) => Ok(StopSignal::Terminate),
-    }
+    trust_when_hardened(&session.client, &names).await;
+    Ok(StopSignal::Terminate)
 }
 
 /// Labels the nodes if the cluster is hardened while it runs, so that its Ingresses stay up. Never ends.
