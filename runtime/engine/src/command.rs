@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use dhow_host::{Guest, MemoryMeter, Template};
-use dhow_switch::{ClientRecord, LATE_REQUESTS_GRACE};
+use dhow_switch::LATE_REQUESTS_GRACE;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 use wasmtime::{CallHook, Store, UpdateDeadline};
@@ -68,7 +68,7 @@ pub(crate) async fn run(
     let mut guest = Metered::new(owner.scope(guest), engine.meter(shared.cpu()));
     tokio::select! {
         biased;
-        desired = its_end(&mut desired_state, template, &shared.requests().clients) => {
+        desired = its_end(&mut desired_state, template, shared) => {
             discard(guest, template.memory().held()).await;
             End::requested(desired)
         }
@@ -95,7 +95,7 @@ pub(crate) async fn run(
 async fn its_end(
     desired_state: &mut watch::Receiver<DesiredState>,
     template: &Template,
-    clients: &ClientRecord,
+    shared: &Shared,
 ) -> DesiredState {
     let notice = template.stop_notice();
     let mut desired = stop_requested(desired_state).await;
@@ -105,7 +105,7 @@ async fn its_end(
         let is_expected = notice.is_expected();
         if is_expected {
             notice.give(deadline);
-        } else if !clients.is_serving() || is_late() {
+        } else if !shared.is_serving() || is_late() {
             break;
         }
         tokio::select! {

@@ -13,14 +13,14 @@ use std::iter;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use dhow_host::{Accounts, FileAccount, MemoryBounds, Setup, SetupError, Template};
 use dhow_interfaces::Outage;
 use dhow_runtime_contract::{
-    Bounds, Computation, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, Finished, HttpServing, MemoryInUse, PodLimits,
-    RequestFault, SpinComponent, Usage,
+    Bounds, Computation, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, Finished, HttpServing, MemoryInUse,
+    PodLimits, RequestFault, SpinComponent, Usage,
 };
 use dhow_switch::{ClientRecord, PodNet};
 use dhow_tasks::now;
@@ -105,6 +105,8 @@ pub(crate) struct Shared {
     /// Commands of `exec` that run in it.
     commands: AtomicU32,
     commands_ended: AtomicU32,
+    /// See [`Container::mark_unresponsive`].
+    is_unresponsive: AtomicBool,
     cpu: Arc<Cpu>,
     computation: ComputationSlot,
     accounts: Accounts,
@@ -117,8 +119,8 @@ pub(crate) struct Shared {
     /// Whom the output of a logged container reaches besides its log.
     tee: Option<Arc<Tee>>,
     core_dump: Option<PathBuf>,
-    /// What those who attach write to; nothing once it is closed.
-    stdin: tokio::sync::Mutex<Option<DuplexStream>>,
+    /// What those who attach write to; nothing once it is closed. Boxed, because most containers have none.
+    stdin: Option<Box<tokio::sync::Mutex<Option<DuplexStream>>>>,
 }
 
 /// An attached client was disconnected from a running container because it read too slowly.
@@ -251,6 +253,11 @@ impl Container {
                 true
             }
         });
+    }
+
+    /// Makes [`Self::stop`] ignore the open requests of a command that does not expect the stop notice.
+    pub fn mark_unresponsive(&self) {
+        self.shared.is_unresponsive.store(true, Ordering::Relaxed);
     }
 
     /// Ends it at once.
@@ -414,15 +421,15 @@ impl Container {
 
     /// Gives the program something to read; waits while it does not.
     pub async fn write_stdin(&self, bytes: &[u8]) -> io::Result<()> {
-        match &mut *self.shared.stdin.lock().await {
-            Some(stdin) => stdin.write_all(bytes).await,
-            None => Err(io::ErrorKind::BrokenPipe.into()),
-        }
+        let mut stdin = self.shared.stdin.as_ref().ok_or(io::ErrorKind::BrokenPipe)?.lock().await;
+        stdin.as_mut().ok_or(io::ErrorKind::BrokenPipe)?.write_all(bytes).await
     }
 
     /// Ends the program's input.
     pub async fn close_stdin(&self) {
-        self.shared.stdin.lock().await.take();
+        if let Some(stdin) = &self.shared.stdin {
+            stdin.lock().await.take();
+        }
     }
 
     /// What an [`Io::Capture`] container wrote; complete after [`wait`](Self::wait).
@@ -499,6 +506,11 @@ impl Shared {
 
     pub(crate) fn cpu(&self) -> &Arc<Cpu> {
         &self.cpu
+    }
+
+    /// Returns whether it has requests that it can be expected to finish.
+    pub(crate) fn is_serving(&self) -> bool {
+        !self.is_unresponsive.load(Ordering::Relaxed) && self.requests.clients.is_serving()
     }
 
     pub(crate) fn computation(&self) -> &ComputationSlot {
@@ -606,6 +618,7 @@ pub(crate) fn start(
         on_wake: Mutex::new(None),
         commands: AtomicU32::new(0),
         commands_ended: AtomicU32::new(0),
+        is_unresponsive: AtomicBool::new(false),
         cpu,
         computation: ComputationSlot::default(),
         accounts,
@@ -618,7 +631,7 @@ pub(crate) fn start(
         capture,
         tee,
         core_dump,
-        stdin: tokio::sync::Mutex::new(stdin),
+        stdin: stdin.map(|stdin| Box::new(tokio::sync::Mutex::new(Some(stdin)))),
     });
     let net = net.with_record(shared.requests.clients.clone());
     let container = Container { shared: shared.clone() };

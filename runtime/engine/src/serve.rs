@@ -39,7 +39,7 @@ use bytes::Bytes;
 use dhow_host::{LocalCalls, Template};
 use dhow_runtime_contract::{ExitReason, FaultReason, HttpServing};
 use dhow_spans::{Owner, Span, Tracer};
-use dhow_switch::{BoxFuture, Edge, OpenRequest, PodNet, ReadError, Stream};
+use dhow_switch::{BoxFuture, Edge, LATE_REQUESTS_GRACE, OpenRequest, PodNet, ReadError, Stream};
 use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use http_body_util::{BodyExt, Full};
@@ -249,12 +249,15 @@ impl Service {
             }
             DesiredState::Stop(deadline) => {
                 self.instances.iter().for_each(|instances| instances.stop_notice().give(deadline));
+                // A restart has already waited for the requests, and all new connections of the node wait now.
+                let is_late = self.server.instances.net().switch().is_handing_over();
+                let closes_at = if is_late { deadline.min(Instant::now() + LATE_REQUESTS_GRACE) } else { deadline };
                 let drained = async {
-                    connections.finish().await;
-                    Box::pin(self.server.finish()).await;
+                    timeout_at(closes_at, connections.finish()).await?;
+                    timeout_at(deadline, Box::pin(self.server.finish())).await
                 };
                 tokio::select! {
-                    drained = timeout_at(deadline, drained) => match drained {
+                    drained = drained => match drained {
                         Ok(()) => End::completed(),
                         Err(_) => End::requested(DesiredState::Kill),
                     },

@@ -84,8 +84,22 @@ pub struct Agent {
     wakes: BTreeSet<(Time, Uid)>,
     totals: Totals,
     has_readiness_change: bool,
-    /// The longest grace period, once the agent is stopping.
-    shutdown_grace_ms: Option<u64>,
+    shutdown: Option<Shutdown>,
+}
+
+/// The state of an agent that is stopping.
+#[derive(Clone, Copy, Debug)]
+struct Shutdown {
+    /// The longest grace period.
+    grace_ms: u64,
+    /// Set while the node still accepts connections, which may need a Pod that has yet to start.
+    is_serving: bool,
+}
+
+impl Shutdown {
+    fn spares(self, pod: &PodRun) -> bool {
+        self.is_serving && pod.is_long_running() && !pod.has_instances()
+    }
 }
 
 impl Agent {
@@ -99,7 +113,7 @@ impl Agent {
             wakes: BTreeSet::new(),
             totals: Totals::default(),
             has_readiness_change: true,
-            shutdown_grace_ms: None,
+            shutdown: None,
         }
     }
 
@@ -130,11 +144,11 @@ impl Agent {
 
     /// Stops all containers with their hooks, each within its Pod's grace period or `grace_ms`, and starts no more.
     pub fn shut_down(&mut self, now: Time, grace_ms: u64, out: &mut Vec<Out>) {
-        self.stop_each(now, grace_ms, &|pod| pod.shut_down(now, grace_ms), out);
+        self.stop_each(now, Shutdown { grace_ms, is_serving: false }, &|pod| pod.shut_down(now, grace_ms), out);
     }
 
     /// Begins a restart with the work that may take long: stops the Pods that listen on no port, and runs the `preStop`
-    /// hooks of the others. Those keep serving until [`Self::shut_down`].
+    /// hooks of the others. Those keep serving until [`Self::shut_down`]. Long-running Pods still start.
     pub fn stop_slow_pods(&mut self, now: Time, grace_ms: u64, listens: &dyn Fn(&Uid) -> bool, out: &mut Vec<Out>) {
         let stop = |pod: &mut PodRun| {
             if !listens(&pod.uid) {
@@ -143,12 +157,12 @@ impl Agent {
                 pod.hold(now, grace_ms);
             }
         };
-        self.stop_each(now, grace_ms, &stop, out);
+        self.stop_each(now, Shutdown { grace_ms, is_serving: true }, &stop, out);
     }
 
     /// Reports all Pods as not ready, so that other nodes send no more requests. They serve until [`Self::shut_down`].
     pub fn withdraw_pods(&mut self, now: Time, grace_ms: u64, out: &mut Vec<Out>) {
-        self.stop_each(now, grace_ms, &|pod| pod.hold(now, grace_ms), out);
+        self.stop_each(now, Shutdown { grace_ms, is_serving: false }, &|pod| pod.hold(now, grace_ms), out);
     }
 
     /// Whether a hook or a container that was told to stop has not ended yet.
@@ -156,11 +170,16 @@ impl Agent {
         self.totals.stopping > 0
     }
 
-    fn stop_each(&mut self, now: Time, grace_ms: u64, stop: &dyn Fn(&mut PodRun), out: &mut Vec<Out>) {
-        self.shutdown_grace_ms = Some(grace_ms);
+    /// Returns whether the agent's shutdown has begun to stop a Pod.
+    pub fn is_shutting_down(&self, uid: &Uid) -> bool {
+        self.pods.get(uid).is_some_and(|pod| pod.shutdown_grace_ms.is_some())
+    }
+
+    fn stop_each(&mut self, now: Time, shutdown: Shutdown, stop: &dyn Fn(&mut PodRun), out: &mut Vec<Out>) {
+        self.shutdown = Some(shutdown);
         self.has_readiness_change = true;
         for uid in self.pods.keys().cloned().collect::<Vec<_>>() {
-            if let Some(pod) = self.pods.get_mut(&uid) {
+            if let Some(pod) = self.pods.get_mut(&uid).filter(|pod| !shutdown.spares(pod)) {
                 self.totals.subtract(pod);
                 stop(pod);
                 self.totals.add(pod);
@@ -239,7 +258,7 @@ impl Agent {
 
     fn add(&mut self, now: Time, mut pod: PodRun, out: &mut Vec<Out>) {
         let uid = pod.uid.clone();
-        pod.shutdown_grace_ms = self.shutdown_grace_ms;
+        pod.shutdown_grace_ms = self.shutdown.filter(|shutdown| !shutdown.spares(&pod)).map(|it| it.grace_ms);
         let others = OtherPods { requests: self.totals.requests, pods: self.pods.values().map(Box::as_ref) };
         pod.admit(now, &self.config, others, out);
         self.totals.add(&pod);
@@ -260,7 +279,7 @@ impl Agent {
         if pod.has_pending_resize() {
             self.resizing.insert(uid.clone());
         }
-        if pod.asks(now) && self.shutdown_grace_ms.is_none() {
+        if pod.asks(now) && self.shutdown.is_none() {
             // Others may have waited for the same room, and come before it.
             self.totals.add(pod);
             self.has_readiness_change = true;

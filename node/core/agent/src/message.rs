@@ -361,6 +361,8 @@ pub enum Out {
         attempt: u32,
         /// How long it may take to end by itself.
         grace_ms: u64,
+        /// Whether it has failed its liveness or startup probe, so that its open requests are unlikely to end.
+        has_failed_probe: bool,
     },
     /// Give a running container other bounds; answered by [`In::Resized`] while it runs.
     Resize {

@@ -43,6 +43,8 @@ pub(crate) struct StartRequest {
 /// The state of a started container that is needed after its exit.
 pub(crate) struct Attempt {
     pub(crate) at: ContainerRef,
+    /// Set if it has ended while the agent's shutdown was stopping its Pod.
+    pub(crate) is_interrupted: bool,
     number: u32,
     last_word: Option<TerminationMessage>,
     lease: Lease,
@@ -126,7 +128,7 @@ pub(crate) async fn finish(
     attempt: Attempt,
     mut exit: Exit,
 ) -> Option<In> {
-    let Attempt { at, number: attempt, last_word, lease } = attempt;
+    let Attempt { at, is_interrupted, number: attempt, last_word, lease } = attempt;
     let needs_record = saved_exits::is_needed(&containers, &at);
     // A short run ends before its first sample.
     let unsaved =
@@ -135,7 +137,7 @@ pub(crate) async fn finish(
     if let Some(last_word) = last_word {
         exit.message = last_word.read(&exit).await;
     }
-    if containers.shutdown.borrow().is_some() {
+    if is_interrupted {
         exit = dhow_agent::exits::interrupted(exit);
     }
     let finished = if needs_record { saved_exits::save(&containers, &at, attempt, &exit).await } else { None };
@@ -230,5 +232,6 @@ async fn start_container(
         containers.sandboxes.ended(&at.uid, &at.container, attempt);
         return Err(Fault::Ended(exit));
     }
-    Ok((running.container, Box::new(Attempt { at: at.clone(), number: attempt, last_word, lease }), quick))
+    let attempt = Attempt { at: at.clone(), is_interrupted: false, number: attempt, last_word, lease };
+    Ok((running.container, Box::new(attempt), quick))
 }

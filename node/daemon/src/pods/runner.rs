@@ -20,8 +20,7 @@ use dhow_agent::ipam::Ipam;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{Agent, ContainerRef, In, InitResults, Out, PodRef};
 use dhow_client::Event;
-use dhow_runtime_contract::{EntryPoint, Exit};
-use dhow_switch::LATE_REQUESTS_GRACE;
+use dhow_runtime_contract::Exit;
 use dhow_tasks::{Shares, Stop, boxed};
 use dhow_types::{Machine, NodeName, Time, Uid};
 use futures_util::FutureExt;
@@ -290,7 +289,8 @@ impl Runner {
                 Woken::Stop => break,
                 Woken::Pods(event) => self.handle_pods(event, &mut out),
                 Woken::Answer(input) | Woken::Work(Ok(Some(input))) => self.feed(input, &mut out),
-                Woken::Exited(attempt, exit) => {
+                Woken::Exited(mut attempt, exit) => {
+                    attempt.is_interrupted = self.agent.is_shutting_down(&attempt.at.uid);
                     let exit = if self.agent.is_suspended(&attempt.at.uid) { exits::suspended(exit) } else { exit };
                     self.leave(finish(self.pods.containers.clone(), self.answers.clone(), *attempt, exit));
                 }
@@ -550,16 +550,15 @@ impl Runner {
                 let (answers, exits) = (self.answers.clone(), self.exited.0.clone());
                 self.leave(run_container(pods.containers.clone(), limits.starts.clone(), answers, exits, request));
             }
-            Out::Stop { at, attempt, grace_ms } => {
+            Out::Stop { at, attempt, grace_ms, has_failed_probe } => {
                 // Before it is looked for: a start that misses this word has its container where it is found.
                 self.begun.remove(&at);
                 let running = pods.sandboxes.running(&at.uid, &at.container);
                 if let Some(running) = running.filter(|r| r.attempt == attempt) {
-                    let is_late = pods.containers.switch.is_handing_over()
-                        && running.container.entry() == EntryPoint::Http
-                        && running.container.clients().is_serving();
-                    let grace = Duration::from_millis(grace_ms);
-                    running.container.stop(if is_late { grace.min(LATE_REQUESTS_GRACE) } else { grace });
+                    if has_failed_probe {
+                        running.container.mark_unresponsive();
+                    }
+                    running.container.stop(Duration::from_millis(grace_ms));
                 }
             }
             Out::Resize { at, attempt, bounds, pod_limits } => {

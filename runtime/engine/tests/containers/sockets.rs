@@ -7,7 +7,7 @@ use serde_json::json;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
-use crate::rig::{Net, load, run, serve, spec, until};
+use crate::rig::{Net, load, run, serve, spec, start, until};
 
 #[tokio::test]
 async fn guests_of_both_wasis_talk_over_the_pod_network() {
@@ -119,6 +119,31 @@ async fn a_server_without_the_stop_notice_is_terminated_only_after_its_request()
     assert!(timeout(Duration::from_millis(100), server.wait()).await.is_err());
     server.stop(Duration::ZERO);
     assert_eq!(server.wait().await.code, 143);
+}
+
+#[tokio::test]
+async fn an_unresponsive_server_is_terminated_despite_its_request() {
+    let net = Net::new();
+    let server = serve(&load("tool").await, &["tool", "collect", "7000"], net.pod(2)).await;
+    let mut client = net.pod(3).connect("10.64.0.2:7000".parse().unwrap()).await.unwrap();
+    client.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
+    until(|| server.clients().read().requests.begun == 1).await;
+    server.mark_unresponsive();
+    server.stop(Duration::from_secs(3600));
+    assert_eq!(server.wait().await.code, 143);
+}
+
+#[tokio::test]
+async fn a_stalled_client_does_not_keep_a_handler_after_a_hand_over() {
+    let net = Net::new();
+    let handler = start(&load("http").await, spec(&[]), net.pod(2));
+    handler.running().await.unwrap();
+    let mut client = net.pod(3).connect("10.64.0.2:8080".parse().unwrap()).await.unwrap();
+    client.write_all(b"GET / HTTP/1.1\r\nhost").await.unwrap();
+    assert_eq!(net.request("10.64.0.2:8080", "/", "").await.0, 200);
+    net.switch.hand_over();
+    handler.stop(Duration::from_secs(3600));
+    assert_eq!(handler.wait().await.code, 137, "it has not waited for the client to time out");
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use dhow_types::Time;
 
 use super::{Ending, PodRun};
 use crate::container::{ContainerRole, ContainerStep, Halt};
-use crate::message::{ContainerRef, EventKind, HookKind, Out};
+use crate::message::{ContainerRef, EventKind, HookKind, Out, ProbeKind};
 
 /// What a container gets to end by itself when its hook or the wait for its turn took the whole grace period; as a
 /// kubelet has it.
@@ -142,7 +142,9 @@ impl PodRun {
     fn wish_stop(&self, at: usize, grace_ms: u64, out: &mut Vec<Out>) {
         let container = &self.containers[at];
         let attempt = if container.exists() { container.attempt.unwrap_or(0) } else { container.next_attempt() };
-        out.push(Out::Stop { at: self.container_ref(at), attempt, grace_ms });
+        let has_failed_probe =
+            container.probes.iter().any(|probe| probe.kind != ProbeKind::Readiness && probe.failed());
+        out.push(Out::Stop { at: self.container_ref(at), attempt, grace_ms, has_failed_probe });
     }
 
     fn set_halt(&mut self, at: usize, halt: Halt) {

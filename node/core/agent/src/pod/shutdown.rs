@@ -6,7 +6,7 @@
 use dhow_types::Time;
 
 use super::{Ending, Failure, PodRun};
-use crate::container::{ContainerRole, ContainerStep, Halt, Terminated, WaitingReason};
+use crate::container::{ContainerRole, ContainerRun, ContainerStep, Halt, Terminated, WaitingReason};
 use crate::message::{EventKind, HookKind, Out};
 use crate::status::ConditionReason;
 
@@ -39,6 +39,11 @@ impl PodRun {
         let mut lifecycles =
             self.containers.iter().filter_map(|container| container.spec(&self.pod)?.lifecycle.as_ref());
         self.ending().is_some() || lifecycles.any(|lifecycle| lifecycle.pre_stop.is_some())
+    }
+
+    /// Whether the instance of any of its containers exists.
+    pub(crate) fn has_instances(&self) -> bool {
+        self.containers.iter().any(ContainerRun::exists)
     }
 
     /// Whether a stopping agent waits for one of its containers to exit, or for a hook while it is held.

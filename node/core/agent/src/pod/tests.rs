@@ -183,8 +183,9 @@ impl Sim {
                     Err(fault) => In::StartFailed { at, attempt, fault },
                 })
             }
-            Out::Stop { at, attempt, grace_ms } => {
-                self.seen.push(format!("stop {} {attempt} {grace_ms}", at.container));
+            Out::Stop { at, attempt, grace_ms, has_failed_probe } => {
+                let why = if has_failed_probe { " unresponsive" } else { "" };
+                self.seen.push(format!("stop {} {attempt} {grace_ms}{why}", at.container));
                 None
             }
             Out::Resize { at, attempt, bounds, pod_limits } => {
@@ -626,7 +627,7 @@ fn probes_decide_about_readiness_and_restarts() {
     assert_eq!(sim.line(), "Running false running - 0");
     assert!(sim.wishes().iter().all(|w| !w.starts_with("stop")));
     sim.pass(5_000);
-    assert_eq!(sim.wishes(), ["stop c 0 30000"]);
+    assert_eq!(sim.wishes(), ["stop c 0 30000 unresponsive"]);
     for event in [
         "Unhealthy: Readiness probe failed: HTTP probe failed with statuscode: 500",
         "Unhealthy: Liveness probe failed: HTTP probe failed with statuscode: 500",
@@ -658,7 +659,7 @@ fn a_startup_probe_holds_the_others_back() {
     assert_eq!(sim.wishes(), ["start c 0"], "the liveness probe does not ask yet");
     assert_eq!(sim.status()["containerStatuses"][0]["started"], false);
     sim.pass(5_000);
-    assert_eq!(sim.wishes(), ["stop c 0 30000"]);
+    assert_eq!(sim.wishes(), ["stop c 0 30000 unresponsive"]);
     assert!(sim.events.contains(&"Killing: Container c failed startup probe, will be restarted".to_owned()));
     sim.answer_probes = Some(ProbeOutcome::Success);
     sim.exit("c", 0, 143);

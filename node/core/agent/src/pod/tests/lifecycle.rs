@@ -104,7 +104,7 @@ fn a_failed_liveness_probe_runs_the_pre_stop_hook() {
     sim.pass(1_000);
     end_hook(&mut sim, "c", HookKind::PreStop, Ok(()));
     sim.exit("c", 0, 143);
-    assert_eq!(sim.wishes()[..4], ["start c 0", "PreStop c 0 30000", "stop c 0 29000", "start c 1"]);
+    assert_eq!(sim.wishes()[..4], ["start c 0", "PreStop c 0 30000", "stop c 0 29000 unresponsive", "start c 1"]);
 }
 
 #[test]

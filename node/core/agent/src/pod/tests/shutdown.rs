@@ -60,6 +60,22 @@ fn a_restart_stops_workers_and_runs_hooks_first_and_stops_servers_last() {
 }
 
 #[test]
+fn a_long_running_pod_starts_while_a_restart_still_accepts_connections() {
+    for (policy, wishes) in [("Always", &["start c 0"][..]), ("OnFailure", &[]), ("Never", &[])] {
+        let mut sim = Sim::new(pod(json!({"restartPolicy": policy})));
+        sim.stop_slow_pods(false);
+        sim.apply();
+        sim.pass(1_000);
+        let started: Vec<String> = sim.wishes().into_iter().filter(|wish| wish.starts_with("start")).collect();
+        assert_eq!(started, wishes, "{policy}");
+        assert_eq!(sim.agent.is_shutting_down(&Uid::new("u1")), wishes.is_empty(), "{policy}");
+        assert!(!sim.agent.is_stopping_pods());
+        sim.shut_down(30_000);
+        assert_eq!(sim.wishes().len(), wishes.len(), "{policy}");
+    }
+}
+
+#[test]
 fn a_held_pod_that_is_deleted_stops_at_once() {
     let mut sim = Sim::new(hooked(json!({"preStop": exec(&["cool"])})));
     sim.hooks = Some(Ok(()));
