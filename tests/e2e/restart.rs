@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use dhow_testing::{ChildExt as _, CommandExt as _, Node, ON_FULL_DISKS};
+use dhow_testing::{ChildExt as _, CommandExt as _, Launch, Node, ON_FULL_DISKS};
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
 
 use crate::harness::{TIMEOUT, client_of, eventually, get_once, launcher, own_address, text};
@@ -49,7 +49,7 @@ struct Manager {
 }
 
 impl Manager {
-    fn start(&self, stored: Vec<OwnedFd>) -> Node {
+    fn launch(&self, stored: Vec<OwnedFd>) -> Launch {
         let dhow = launcher().wrapped(["sh", "-c", r#"LISTEN_PID=$$ exec "$@""#, "sh"]);
         let mut launch = dhow
             .up(&self.data, format!("{}:6443", self.ingress.ip()))
@@ -72,7 +72,24 @@ impl Manager {
         };
         // SAFETY: the closure only makes system calls.
         unsafe { launch.command.pre_exec(pass) };
-        launch.start().unwrap()
+        launch
+    }
+
+    /// Waits for the exit of a node that was asked to restart, and returns the sockets that it has stored.
+    #[track_caller]
+    fn stored_by(&self, node: &mut Node) -> Vec<OwnedFd> {
+        assert!(node.wait_in_time().unwrap().success());
+        let (message, stored) = self.receive().unwrap();
+        assert_eq!(message, "FDSTORE=1\nFDNAME=dhow-listener");
+        stored
+    }
+
+    #[track_caller]
+    fn until_store_is_emptied(&self) {
+        eventually(|| match self.receive() {
+            Some((message, _)) if message == "FDSTOREREMOVE=1\nFDNAME=dhow-listener" => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
     }
 
     /// Returns the next notification with its descriptors, if there is one.
@@ -147,7 +164,7 @@ fn a_restart_of_the_only_node_fails_no_request() {
     let [ingress, host_port] = [(); 2].map(|()| TcpListener::bind((ip, 0)).unwrap()).map(|it| it.local_addr().unwrap());
     let notifications = UnixDatagram::bind(dir.path().join("notify")).unwrap();
     let manager = Manager { data: dir.path().to_owned(), ingress, notifications };
-    let mut node = manager.start(Vec::new());
+    let mut node = manager.launch(Vec::new()).start().unwrap();
     let objects = dir.path().join("objects.yaml");
     std::fs::write(&objects, OBJECTS.replace("HOST_PORT", &host_port.port().to_string())).unwrap();
     manager.dhow(&["push", "tests/guests/http.wasm", "http:1"]);
@@ -171,12 +188,23 @@ fn a_restart_of_the_only_node_fails_no_request() {
         running.write_all(b"rest").unwrap();
         let [echoed, greeted] = [running, idle].map(|stream| io::read_to_string(stream).unwrap());
         assert!(echoed.ends_with("rest\r\n0\r\n\r\n") && greeted.ends_with("hello\n"), "{echoed} {greeted}");
-        assert!(node.wait_in_time().unwrap().success());
+        let stored = manager.stored_by(&mut node);
 
-        let (message, stored) = manager.receive().unwrap();
-        assert_eq!(message, "FDSTORE=1\nFDNAME=dhow-listener");
-        node = manager.start(stored);
-        assert_eq!(manager.receive().unwrap().0, "FDSTOREREMOVE=1\nFDNAME=dhow-listener");
+        // The next restart comes as soon as the process has taken the sockets.
+        node = manager.launch(stored).spawn().unwrap();
+        manager.until_store_is_emptied();
+        node.signal(libc::SIGINT).unwrap();
+        let stored = manager.stored_by(&mut node);
+
+        // Another comes while requests wait for the Pod that is ready late.
+        node = manager.launch(stored).start().unwrap();
+        manager.until_store_is_emptied();
+        assert_eq!(hello(ingress), Ok(()));
+        node.signal(libc::SIGINT).unwrap();
+        let stored = manager.stored_by(&mut node);
+
+        node = manager.launch(stored).start().unwrap();
+        manager.until_store_is_emptied();
         until_served();
     });
     assert_eq!(failures, [""; 0]);

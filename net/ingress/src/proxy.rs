@@ -17,7 +17,7 @@ use dhow_mesh::claims::{Reserved, Server, SocketRequest};
 use dhow_mesh::{Backends, Proto};
 use dhow_routes::{Frontend, ObjectName, PortRef, Protocol, Source, Table};
 use dhow_spans::Tracer;
-use dhow_switch::{HostListener, PortLease, ServiceWatch, Switch, VacantPort};
+use dhow_switch::{HostListener, LATE_REQUESTS_GRACE, PortLease, ServiceWatch, Switch, VacantPort};
 use dhow_tasks::boxed;
 use dhow_types::IpPair;
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,7 +145,10 @@ impl Routing {
             })
         };
         // When the time is over, those that are there are tried again.
-        drop(timeout_at(until, latest.wait_for(has_changed)).await);
+        tokio::select! {
+            _ = timeout_at(until, latest.wait_for(has_changed)) => {}
+            () = switch.handing_over() => {}
+        }
         let now = latest.borrow();
         find(&now)
     }
@@ -325,7 +328,9 @@ impl Keeper {
             acceptor.leave.send_replace(true);
         });
         let all = async { while self.tasks.join_next().await.is_some() {} };
-        if timeout(STOP_MAX, all).await.is_err() {
+        // A restart has already waited for the requests, and new connections wait now.
+        let limit = if self.switch.is_handing_over() { LATE_REQUESTS_GRACE } else { STOP_MAX };
+        if timeout(limit, all).await.is_err() {
             self.tasks.shutdown().await;
         }
     }

@@ -42,8 +42,8 @@ pub use dial::intercept::{Handler, Interceptor};
 pub use edges::{Edge, EdgeReading, WORKLOAD_NAME_BYTES_MAX, WorkloadName};
 pub use error::{NetError, ReadError, Reset};
 pub use node_ports::{
-    HostListener, HostPort, HostPortEvent, HostPorts, InheritedSockets, LATE_REQUESTS_GRACE, NodePort, NodePortEvent,
-    NodePorts, PortHold, PortLease, VacantPort, close_on_drop, reset_on_drop,
+    ForwardedRequest, HostListener, HostPort, HostPortEvent, HostPorts, InheritedSockets, LATE_REQUESTS_GRACE,
+    NodePort, NodePortEvent, NodePorts, PortHold, PortLease, RelayedClient, VacantPort, close_on_drop, reset_on_drop,
 };
 pub use pod::listener::Listener;
 pub use pod::pod_dns::{DnsPolicy, PodDns};

@@ -1,5 +1,6 @@
 //! Node ports: host sockets, reconciled with the Service tables.
 
+mod forwarded;
 mod handover;
 mod leases;
 mod pod_ports;
@@ -22,6 +23,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 use tokio::time::Instant;
 
+pub use forwarded::{ForwardedRequest, RelayedClient};
 pub(crate) use handover::PortKeeper;
 pub use handover::VacantPort;
 pub use leases::{PortHold, PortLease};

@@ -36,6 +36,8 @@ pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(30);
 const KILL_WAIT: Duration = Duration::from_secs(3);
 /// Timeout for a stopping node's last status writes, in case no control node is reachable.
 const STATUS_WAIT: Duration = Duration::from_secs(2);
+/// The same at a restart, while new connections wait. The next process writes the rest from the saved exits.
+const RESTART_STATUS_WAIT: Duration = Duration::from_millis(400);
 /// How long the tasks of one group may take to end.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
@@ -187,7 +189,8 @@ impl Node {
     pub async fn stop_containers(&self, grace: Duration) {
         self.begin_stop_step(StopStep::All, grace);
         let mut drain = self.pods.drain.subscribe();
-        for (stage, limit) in [(Drain::ContainersEnded, grace.saturating_add(KILL_WAIT)), (Drain::Done, STATUS_WAIT)] {
+        let status_wait = if self.network.switch.is_handing_over() { RESTART_STATUS_WAIT } else { STATUS_WAIT };
+        for (stage, limit) in [(Drain::ContainersEnded, grace.saturating_add(KILL_WAIT)), (Drain::Done, status_wait)] {
             if tokio::time::timeout(limit, drain.wait_for(|reached| *reached >= stage)).await.is_err() {
                 tracing::info!(?stage, "stopping without waiting any longer");
             }

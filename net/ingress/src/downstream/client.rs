@@ -16,7 +16,7 @@ use crate::upstream::{Peer, Upstream};
 use bytes::Bytes;
 use dhow_routes::Frontend;
 use dhow_spans::Tracer;
-use dhow_switch::{ServiceWatch, Switch};
+use dhow_switch::{ForwardedRequest, ServiceWatch, Switch};
 use dhow_types::Rng;
 use futures_util::future::{BoxFuture, FutureExt};
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -281,18 +281,21 @@ impl Client {
 }
 
 /// A request that is answered, until the last of its response has left.
-struct Open(Arc<Client>);
+struct Open {
+    client: Arc<Client>,
+    _forwarded: ForwardedRequest,
+}
 
 impl Open {
     fn new(client: &Arc<Client>) -> Self {
         client.come.fetch_add(1, Ordering::Relaxed);
-        Self(client.clone())
+        Self { client: client.clone(), _forwarded: client.switch.begin_forwarding() }
     }
 }
 
 impl Drop for Open {
     fn drop(&mut self) {
-        self.0.gone.fetch_add(1, Ordering::Relaxed);
+        self.client.gone.fetch_add(1, Ordering::Relaxed);
     }
 }
 

@@ -6,7 +6,7 @@ use crate::proxy::Routing;
 use crate::request::answer::{NO_SERVICE, NO_SHARE};
 use crate::tls::backend_tls::Connector;
 use dhow_routes::Rule;
-use dhow_switch::{ServiceWatch, Stream, close_on_drop, reset_on_drop, splice};
+use dhow_switch::{RelayedClient, ServiceWatch, Stream, close_on_drop, reset_on_drop, splice};
 use rustls::server::Acceptor;
 use std::io;
 use std::net::SocketAddr;
@@ -79,7 +79,7 @@ impl Route {
     }
 
     /// Carries a connection to an endpoint.
-    pub(crate) async fn pass_on(self, arrival: &ClientOrigin, mut client: impl Inbound) {
+    pub(crate) async fn pass_on(self, arrival: &ClientOrigin, client: impl Inbound) {
         // A client that is turned away, or cut off later, must not take it for an orderly end.
         reset_on_drop(client.socket());
         if arrival.place.as_ref().is_some_and(|place| !place.enter(&self.rule.origin.namespace)) {
@@ -96,6 +96,7 @@ impl Route {
         let service = &self.routing.routes.table.upstreams[at].service;
         let count_passed =
             || self.routing.shared.errors.count_passed(&self.rule.origin, service, || arrival.switch.now());
+        let mut client = RelayedClient::new(&arrival.switch, client, Inbound::socket);
         let carried = match tls {
             None => {
                 count_passed();

@@ -271,6 +271,21 @@ async fn a_request_waits_for_its_service_whatever_becomes_of_other_routes() {
     assert!(answer.contains("shop: GET /x"), "{answer}");
 }
 
+#[tokio::test]
+async fn a_restart_sees_a_request_that_waits_for_its_service_and_answers_it() {
+    let world = World::new(&["shop"]).await;
+    world.put_to_sleep("shop");
+    let port = world.serve(&[ingress(&[("", "/", "shop")])]).await;
+    let restart = async {
+        world.called("shop").await;
+        assert!(world.switch.forwards_requests());
+        world.switch.hand_over();
+    };
+    let (answer, ()) = tokio::join!(world::ask(port, "GET / HTTP/1.1\r\nHost: any\r\n"), restart);
+    assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
+    assert!(!world.switch.forwards_requests());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn clients_that_share_connections_to_a_pod_get_their_whole_responses() {
     let world = World::new(&["shop"]).await;

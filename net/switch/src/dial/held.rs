@@ -73,7 +73,7 @@ impl Switch {
                 if !Arc::ptr_eq(&now, asleep) && !now.endpoints.is_empty() {
                     return Ok(now);
                 }
-                if !now.wakes {
+                if !now.wakes || self.is_handing_over() {
                     return Err(NetError::Refused);
                 }
                 changes.changed().await.map_err(|_| NetError::Refused)?;
@@ -114,9 +114,12 @@ pub struct ServiceWatch {
 }
 
 impl ServiceWatch {
-    /// Until when to wait for other endpoints than these, which do not answer. An error means that it has been long enough, or
-    /// that too many wait.
+    /// Until when to wait for other endpoints than these, which do not answer. An error means that it has been long enough,
+    /// that too many wait, or that the process is about to restart.
     pub fn until(&mut self, switch: &Switch, tried: &Backends) -> Result<Instant, NetError> {
+        if switch.is_handing_over() {
+            return Err(NetError::Refused);
+        }
         if self.place.is_none() {
             self.place = Some(switch.held().place(&tried.service)?);
         }
@@ -183,6 +186,11 @@ mod tests {
         let late = client.connect("10.43.0.7:80".parse().unwrap()).await;
         assert_eq!(late.err(), Some(NetError::TimedOut));
         assert!(began.elapsed() < 2 * WAIT_MAX, "{:?}", began.elapsed());
+        // A restart ends the wait.
+        let call = client.connect("10.43.0.7:80".parse().unwrap());
+        waiting.wait_for(|services| !services.is_empty()).await.unwrap();
+        switch.hand_over();
+        assert_eq!(call.await.err(), Some(NetError::Refused));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Host ports of individual Pods (`hostPort`). Each forwards to one Pod and is open for that Pod's lifetime.
 
+use super::forwarded::Forwarded;
 use super::leases::{Leases, PortLease};
 use super::restart::{HostListener, Listeners};
 use super::{CONNECTIONS_MAX, RETRY, is_address_lost, tcp, udp};
@@ -81,6 +82,7 @@ pub(crate) struct OpenPorts {
     pub(super) limit: Shares,
     pub(super) leases: Leases,
     pub(super) listeners: Listeners,
+    pub(super) forwarded: Forwarded,
 }
 
 impl Default for OpenPorts {
@@ -91,6 +93,7 @@ impl Default for OpenPorts {
             limit: Shares::new(CONNECTIONS_MAX),
             leases: Leases::default(),
             listeners: Listeners::default(),
+            forwarded: Forwarded::default(),
         }
     }
 }

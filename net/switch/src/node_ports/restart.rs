@@ -68,7 +68,8 @@ impl InheritedSockets {
         let mut sockets = self.0.lock();
         if let Some(socket) = sockets.remove(&address) {
             socket.set_nonblocking(true)?;
-            return TcpListener::from_std(socket);
+            // If the address is free, the socket belongs to another network namespace.
+            return tcp::listen(address).or_else(|_| TcpListener::from_std(socket));
         }
         sockets.retain(|other, _| {
             let has_wildcard = other.ip().is_unspecified() || address.ip().is_unspecified();
@@ -76,18 +77,30 @@ impl InheritedSockets {
         });
         tcp::listen(address)
     }
+
+    /// Returns a copy of the socket with this address, or a new one. All inherited sockets stay for the next process.
+    fn copy_or_bind(&self, address: SocketAddr) -> io::Result<TcpListener> {
+        let Some(socket) = self.0.lock().get(&address).map(std::net::TcpListener::try_clone).transpose()? else {
+            return tcp::listen(address);
+        };
+        socket.set_nonblocking(true)?;
+        TcpListener::from_std(socket)
+    }
 }
 
 impl HostListener {
     /// Call it inside a tokio runtime.
     pub(super) fn open(switch: &Switch, address: SocketAddr) -> io::Result<Self> {
         let listeners = &switch.open_ports().listeners;
+        // Under this lock, a hand-over finds an inherited socket either among the open ones or among the unclaimed ones.
+        let mut open = listeners.open.lock();
         let socket = Arc::new(match listeners.inherited.get() {
+            Some(inherited) if switch.is_handing_over() => inherited.copy_or_bind(address)?,
             Some(inherited) => inherited.take_or_bind(address)?,
             None => tcp::listen(address)?,
         });
         let address = socket.local_addr()?;
-        listeners.open.lock().insert(address, Arc::downgrade(&socket));
+        open.insert(address, Arc::downgrade(&socket));
         Ok(Self { socket, address, switch: switch.clone() })
     }
 
@@ -135,6 +148,7 @@ impl Switch {
     }
 
     /// Accepts no more connections from the host, and returns copies of the listening sockets, the lowest port first.
+    /// Connections that wait for a Pod are refused from now on, because this process starts no more.
     pub fn hand_over(&self) -> Vec<OwnedFd> {
         let listeners = &self.open_ports().listeners;
         listeners.is_handing_over.store(true, Ordering::Relaxed);
@@ -201,6 +215,18 @@ mod tests {
         tokio::time::sleep(UNCLAIMED_MAX + Duration::from_secs(1)).await;
         assert!(std::net::TcpStream::connect(unclaimed).is_err());
         assert!(std::net::TcpStream::connect(claimed).is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_socket_that_is_claimed_after_a_hand_over_is_passed_on() {
+        let socket = tcp::listen("127.0.0.1:0".parse().unwrap()).unwrap().into_std().unwrap();
+        let address = socket.local_addr().unwrap();
+        let inherited = InheritedSockets::new(vec![socket.into()]);
+        let switch = switch();
+        switch.resume(inherited.clone());
+        assert!(switch.hand_over().is_empty());
+        let _listener = HostListener::open(&switch, address).unwrap();
+        assert_eq!(inherited.take_all().len(), 1);
     }
 
     #[tokio::test(start_paused = true)]

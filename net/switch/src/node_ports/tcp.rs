@@ -1,7 +1,7 @@
 //! TCP through node ports. The accepted socket is passed to the selected Pod, which reads and writes it directly. A
 //! task copies the bytes only if the Pod is on another node.
 
-use super::HostListener;
+use super::{HostListener, RelayedClient};
 use crate::descriptors::PortPermit;
 use crate::dial::{Dial, Hop, Reached, Target};
 use crate::error::NetError;
@@ -44,7 +44,7 @@ pub(super) async fn accept(switch: Switch, listener: HostListener, port: u16) {
         match listener.accept().await {
             Ok((socket, client)) => {
                 if let Some(onward) = route(&switch, port, socket, client) {
-                    relays.spawn(onward.run());
+                    relays.spawn(onward.run(switch.clone()));
                 }
             }
             Err(error) => {
@@ -122,11 +122,11 @@ enum Onward {
 }
 
 impl Onward {
-    async fn run(self) {
+    async fn run(self, switch: Switch) {
         let mut next = Some(self);
         while let Some(onward) = next {
             next = match onward {
-                Onward::Relay(relay) => relay.run().await,
+                Onward::Relay(relay) => relay.run(&switch).await,
                 Onward::Waits(mut dial, carrier, client) => match dial.wait().await {
                     Ok(()) => give(dial, carrier, client),
                     Err(_) => return carrier.refuse(),
@@ -192,8 +192,8 @@ struct Relay {
 
 impl Relay {
     /// Carries the connection to its end. If the endpoint does not take it, gives how it goes on.
-    async fn run(self) -> Option<Onward> {
-        let Relay { mut dial, hop, mut socket, client, permit } = self;
+    async fn run(self, switch: &Switch) -> Option<Onward> {
+        let Relay { mut dial, hop, socket, client, permit } = self;
         let reached = match dial.reach(&hop, client).await {
             Ok(reached) => reached,
             Err(error) => {
@@ -206,6 +206,7 @@ impl Relay {
         dial.end_wait();
         // Whoever is cut off, by the end of this task too, must not take it for an orderly end.
         reset_on_drop(&socket);
+        let mut socket = RelayedClient::new(switch, socket, |socket| socket);
         let relayed = match reached {
             Reached::Duplex(mut duplex) => relay(&mut socket, &mut duplex).await,
             Reached::Socket(mut other, _descriptor) => {
@@ -214,7 +215,7 @@ impl Relay {
             }
         };
         match relayed {
-            Ok(()) => close_on_drop(&socket),
+            Ok(()) => close_on_drop(socket.socket()),
             Err(error) => tracing::trace!(%error, "relayed connection failed"),
         }
         None
@@ -222,7 +223,7 @@ impl Relay {
 }
 
 async fn relay<T: tokio::io::AsyncRead + tokio::io::AsyncWrite + Unpin>(
-    socket: &mut TcpStream,
+    socket: &mut RelayedClient<TcpStream>,
     other: &mut T,
 ) -> io::Result<()> {
     tokio::io::copy_bidirectional_with_sizes(socket, other, RELAY_BYTES, RELAY_BYTES).await.map(|_| ())

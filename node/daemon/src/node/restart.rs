@@ -3,7 +3,7 @@
 //! | step | new connections | limit |
 //! |---|---|---|
 //! | the next binary compiles the programs | are served | the caller's |
-//! | slow Pods stop, hooks run, running requests finish | are served | the grace period |
+//! | slow Pods stop, hooks run, running requests finish, held connections reach their Pods | are served | the grace period |
 //! | the last requests finish | wait for the next process | [`LAST_REQUESTS_MAX`] |
 
 use std::os::fd::OwnedFd;
@@ -11,6 +11,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use dhow_engine::Container;
+use dhow_switch::Waiting;
 use futures_util::future::{BoxFuture, join};
 use tokio::time::{sleep, timeout};
 
@@ -21,7 +22,7 @@ use crate::update::LAST_REQUESTS_MAX;
 
 /// The time in which connections that were just accepted reach their Pods, and the Ingress proxy closes idle ones.
 const ARRIVAL: Duration = Duration::from_millis(300);
-/// The interval at which containers are checked for requests.
+/// The interval at which containers and the switch are checked for requests.
 const SERVING_CHECK: Duration = Duration::from_millis(10);
 
 impl Node {
@@ -37,17 +38,26 @@ impl Node {
     #[doc(hidden)]
     pub fn stop_slow_pods(&self, grace: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            self.begin_stop_step(StopStep::SlowPods, grace);
-            let mut drain = self.pods.drain.subscribe();
-            let slow_pods = async { drain.wait_for(|reached| *reached >= Drain::SlowPodsEnded).await.is_ok() };
+            let switch = &self.network.switch;
+            let slow_pods = async {
+                // A starting server looks like a worker until it listens. The other half of the time is for the hooks.
+                let _in_time = timeout(grace / 2, self.held_connections_end()).await;
+                self.begin_stop_step(StopStep::SlowPods, grace);
+                self.pods.drain.subscribe().wait_for(|reached| *reached >= Drain::SlowPodsEnded).await.is_ok()
+            };
             let running_requests = async {
                 let mut serving = self.serving_containers();
-                while !serving.is_empty() {
+                switch.mark_forwarded_requests();
+                while !serving.is_empty() || switch.forwards_marked_requests() {
                     sleep(SERVING_CHECK).await;
                     serving.retain(|container| container.clients().is_serving());
                 }
             };
-            if timeout(grace, join(slow_pods, running_requests)).await.is_err() {
+            let all = async {
+                join(slow_pods, running_requests).await;
+                self.held_connections_end().await;
+            };
+            if timeout(grace, all).await.is_err() {
                 tracing::info!("restarting without waiting any longer for slow Pods and requests");
             }
         })
@@ -62,7 +72,7 @@ impl Node {
             self.begin_stop_step(StopStep::Withdraw, grace);
             let last_requests = async {
                 sleep(ARRIVAL).await;
-                while !self.serving_containers().is_empty() {
+                while self.network.switch.forwards_requests() || !self.serving_containers().is_empty() {
                     sleep(SERVING_CHECK).await;
                 }
             };
@@ -71,6 +81,11 @@ impl Node {
             }
             sockets
         })
+    }
+
+    /// Waits until no connection waits for a Pod to start.
+    async fn held_connections_end(&self) {
+        self.network.switch.waiting().wait_for(Waiting::is_empty).await.map(drop).expect("the switch holds the sender");
     }
 
     fn serving_containers(&self) -> Vec<Container> {
