@@ -122,6 +122,8 @@ struct SocketCounts {
     opaque: Gauge,
     unread_opaque: u64,
     silent: u32,
+    /// The open requests that have switched to another protocol.
+    upgraded: u32,
     /// Those of its listeners.
     queues: Vec<Weak<Queue>>,
     /// Those of its open connections.
@@ -219,7 +221,8 @@ impl ClientRecord {
     /// Returns whether stopping the program now would cut a request, or a connection that waits to be accepted.
     pub fn is_serving(&self) -> bool {
         let counts = self.counts.lock();
-        counts.requests.open > 0 || counts.sockets.as_ref().is_some_and(|sockets| sockets.queued() > 0)
+        let (upgraded, queued) = counts.sockets.as_ref().map_or((0, 0), |sockets| (sockets.upgraded, sockets.queued()));
+        counts.requests.open > upgraded || queued > 0
     }
 
     /// Returns when a request first failed since the previous call.

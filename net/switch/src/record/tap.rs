@@ -105,6 +105,8 @@ enum Phase {
     Silent,
     /// One request in flight, however many are pipelined.
     Busy,
+    /// The same after status 101. It has no end that a stop could wait for.
+    Upgraded,
     /// Between two requests.
     Idle,
     /// It keeps its Pod as a silent connection does, because a client that has ended only its own side still waits.
@@ -310,7 +312,7 @@ impl Connection {
                 None
             }
         };
-        self.advance(now, outcome, Phase::Busy);
+        self.advance(now, outcome, if status == 101 { Phase::Upgraded } else { Phase::Busy });
     }
 
     /// Counts a connection that the guest closes without having read its first bytes.
@@ -370,12 +372,20 @@ impl Phase {
             before if before == next => return,
             Self::Silent | Self::HalfClosed => counts.sockets().silent -= 1,
             Self::Busy => counts.requests.change(now, -1),
+            Self::Upgraded => {
+                counts.requests.change(now, -1);
+                counts.sockets().upgraded -= 1;
+            }
             Self::Opaque => counts.sockets().opaque.change(now, -1),
             Self::Idle | Self::Over => {}
         }
         match next {
             Self::Silent | Self::HalfClosed => counts.sockets().silent += 1,
             Self::Busy => counts.requests.change(now, 1),
+            Self::Upgraded => {
+                counts.requests.change(now, 1);
+                counts.sockets().upgraded += 1;
+            }
             Self::Opaque => counts.sockets().opaque.change(now, 1),
             Self::Idle | Self::Over => {}
         }

@@ -116,6 +116,19 @@ async fn outgoing_connections_count_unless_they_are_for_an_http_request() {
     assert_eq!(dhow_health::work::callee(&record.last_failed_dial()), Some("db.default.svc.cluster.local."));
 }
 
+#[tokio::test]
+async fn a_stop_waits_for_a_request_but_not_for_a_websocket() {
+    let (switch, record) = (switch(), Arc::<ClientRecord>::default());
+    let net = pod(&switch, 2).with_record(record.clone());
+    let listener = net.bind(at("0.0.0.0:80")).unwrap().listen(8);
+    let client = switch.dial_for_client(at("10.64.0.2:80")).await.unwrap();
+    let server = listener.accept().await.unwrap();
+    pass(&client, &server, "GET / HTTP/1.1\r\n\r\n");
+    assert!(record.is_serving());
+    pass(&server, &client, "HTTP/1.1 101\r\n\r\n");
+    assert!(!record.is_serving());
+}
+
 async fn play(script: &str) -> String {
     let (switch, record, to) = (switch(), Arc::<ClientRecord>::default(), at("10.64.0.2:80"));
     let net = pod(&switch, 2).with_record(record.clone());

@@ -34,7 +34,7 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
             }
             text if text.contains("ClusterTrustBundle") => "Create a ClusterTrustBundle that the volume selects.",
             text if text.contains("cannot generate") => "Change the volume's `keyType`.",
-            _ => "Create the ConfigMap, Secret or claim that the volume names.",
+            _ => "Create the ConfigMap, Secret or claim that the volume names, or correct the volume.",
         };
         let problem = Problem::error("MountFailed", "A volume cannot be mounted").stated_in(event);
         return Some(problem.next(next).view(View::Events));
