@@ -116,7 +116,8 @@ fn a_rollout_in_steps_stops_at_failures(app: &App<'_>) {
     let at = app.deploy(2, &json!({}));
     eventually(|| {
         (0..6).for_each(|_| drop(get_once(at, "/panic")));
-        contains(app.get("deployment", "{.status.conditions}"), "% of requests to the new pods failed")
+        // Either the Pod's condition or the rate of failed requests arrives first.
+        contains(app.get("deployment", "{.status.conditions}"), "the new pods fail")
     });
 }
 
