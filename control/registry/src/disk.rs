@@ -259,7 +259,7 @@ impl Disk {
         Ok(digest)
     }
 
-    /// Forgets a tag, or a manifest with all tags that name it.
+    /// Forgets a tag, or a manifest with all tags that name it. Somebody else may be removing the same files.
     pub(crate) async fn remove_manifest(&self, name: &str, reference: &Reference) -> Result<(), Refusal> {
         let manifest = self.manifest(name, reference).await?;
         match reference {
@@ -267,17 +267,16 @@ impl Disk {
                 let path = self.tags_dir(name).join(tag);
                 // Who removes the last tag wants the space back.
                 self.date_manifest(name, &path, SystemTime::UNIX_EPOCH).await?;
-                // Somebody else may be removing the same tag.
                 found(fs::remove_file(path).await)?;
             }
             Reference::Digest(digest) => {
                 for tag in self.tags(name).await? {
                     let path = self.tags_dir(name).join(tag);
-                    if fs::read_to_string(&path).await? == manifest.digest.as_str() {
-                        fs::remove_file(path).await?;
+                    if read_tag(&path).await?.is_some_and(|named| named == manifest.digest) {
+                        found(fs::remove_file(path).await)?;
                     }
                 }
-                fs::remove_file(self.manifests_dir(name).join(digest.hex())).await?;
+                found(fs::remove_file(self.manifests_dir(name).join(digest.hex())).await)?;
             }
         }
         self.sweep_wanted.notify_one();
