@@ -640,7 +640,9 @@ impl PodNet {
 
     /// The same for a guest's own sockets. The container's record counts a failure as a connection that failed.
     pub fn resolve_counted(&self, name: &str) -> impl Future<Output = Result<Vec<IpAddr>, NetError>> + use<> {
-        let (resolving, record, name) = (self.resolve(name), self.record.clone(), name.to_owned());
+        let resolving = self.resolve(name);
+        let record = self.record.clone();
+        let name = name.to_owned();
         async move {
             resolving.await.inspect_err(|error| record.iter().for_each(|record| record.count_dial(&name, Some(error))))
         }

@@ -119,7 +119,7 @@ pub(crate) struct Shared {
     /// Whom the output of a logged container reaches besides its log.
     tee: Option<Arc<Tee>>,
     core_dump: Option<PathBuf>,
-    /// What those who attach write to; nothing once it is closed. Boxed, because most containers have none.
+    /// The standard input that attached clients write to, until it is closed. Boxed, because most containers have none.
     stdin: Option<Box<tokio::sync::Mutex<Option<DuplexStream>>>>,
 }
 

@@ -118,7 +118,8 @@ async fn outgoing_connections_count_unless_they_are_for_an_http_request() {
 
 #[tokio::test]
 async fn a_stop_waits_for_a_request_but_not_for_a_websocket() {
-    let (switch, record) = (switch(), Arc::<ClientRecord>::default());
+    let switch = switch();
+    let record = Arc::<ClientRecord>::default();
     let net = pod(&switch, 2).with_record(record.clone());
     let listener = net.bind(at("0.0.0.0:80")).unwrap().listen(8);
     let client = switch.dial_for_client(at("10.64.0.2:80")).await.unwrap();

@@ -65,7 +65,8 @@ async fn supervise(mut starter: Starter, versions: &Versions, agent: &Invocation
     // Before the sockets are taken, because a signal that killed the process would close them.
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
-    let (mut child, mut probe) = (None::<Child>, None::<Child>);
+    let mut child = None::<Child>;
+    let mut probe = None::<Child>;
     let (mut now, mut uptime, mut read_at) = (Time::default(), Duration::ZERO, Instant::now());
     let mut out = Vec::new();
     let mut sockets = systemd::take_sockets();

@@ -281,7 +281,7 @@ pub(crate) async fn keep_kubeconfig(server: &Server, path: &Path) {
     const DUTY: &str = "updating the kubeconfig";
     let mut kubeconfigs = server.kubeconfigs();
     loop {
-        // The server ends first only when it is stopped, and whoever stops it drops this.
+        // The channel closes only when the server stops, and the caller then drops this future.
         tokio::select! {
             Ok(()) = kubeconfigs.changed() => {}
             () = server.duties().until_retry(DUTY) => {}
