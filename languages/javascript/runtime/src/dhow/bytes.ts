@@ -17,6 +17,18 @@ export function view(source: ArrayBuffer | ArrayBufferView): Bytes {
     : new Uint8Array(source);
 }
 
+/** The engine stores fewer bytes than this inside their object, which the garbage collector moves. */
+const MOVABLE_BYTES_MAX = 128;
+
+/** Copies bytes for a function of the engine that keeps their address while it allocates. */
+export function immovableCopy(source: ArrayBuffer | ArrayBufferView): Bytes {
+  const { byteLength } = source;
+  const buffer = new ArrayBuffer(Math.max(byteLength, MOVABLE_BYTES_MAX));
+  const copy = new Uint8Array(buffer, 0, byteLength);
+  copy.set(view(source));
+  return copy;
+}
+
 export function concat(chunks: Uint8Array[]): Bytes {
   const all = new Uint8Array(
     chunks.reduce((sum, chunk) => sum + chunk.length, 0),

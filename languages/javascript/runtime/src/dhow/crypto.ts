@@ -1,6 +1,25 @@
-// Explains the parts of Web Crypto that the engine lacks.
+// Makes the engine's Web Crypto safe from its garbage collector, and explains the parts that it lacks.
+
+import { immovableCopy } from "./bytes.js";
 
 const { subtle } = crypto;
+
+// Without the copies, a collection during a call makes it read other bytes: `verify` refuses a valid signature.
+for (const name of ["digest", "importKey", "sign", "verify"] as const) {
+  const original = subtle[name];
+  Reflect.set(subtle, name, (...values: unknown[]): unknown =>
+    Reflect.apply(
+      original,
+      subtle,
+      values.map((value) =>
+        ArrayBuffer.isView(value) || value instanceof ArrayBuffer
+          ? immovableCopy(value)
+          : value,
+      ),
+    ),
+  );
+}
+
 const importKey = subtle.importKey.bind(subtle);
 
 export function isPbkdf2(algorithm: AlgorithmIdentifier): boolean {

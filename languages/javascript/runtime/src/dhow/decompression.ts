@@ -1,7 +1,7 @@
 // A `DecompressionStream` that refuses truncated and corrupt input. The engine's ignores zlib's errors, and fails only if
 // zlib has left a part of the last chunk unread.
 
-import { type Bytes, concat, view } from "./bytes.js";
+import { type Bytes, concat, immovableCopy } from "./bytes.js";
 
 export const LenientDecompressionStream = globalThis.DecompressionStream;
 
@@ -31,7 +31,7 @@ export class DecompressionStream {
         if (!(ArrayBuffer.isView(chunk) || chunk instanceof ArrayBuffer))
           throw new TypeError("DecompressionStream takes bytes");
         // The writer may reuse its buffer before the engine has read it.
-        const bytes = view(chunk).slice();
+        const bytes = immovableCopy(chunk);
         bytesIn += bytes.length;
         tail = concat([tail, bytes.subarray(-4)]).slice(-4);
         await raw?.writer.write(bytes);

@@ -18,7 +18,39 @@ const errors = (...calls: (() => unknown)[]): Promise<string[]> =>
     ),
   );
 
+/** An algorithm that makes the garbage collector run while Web Crypto reads its name. */
+const collecting = (name: string): Algorithm => ({
+  get name() {
+    const garbage: unknown[] = [];
+    for (let index = 0; index < 100_000; index++)
+      garbage[0] = [index, index, index, index, index, index];
+    return name;
+  },
+});
+
 export const platform: Case[] = [
+  [
+    "cryptography during a garbage collection",
+    async () => {
+      const { subtle } = crypto;
+      const data = () => Uint8Array.of(1, 2, 3);
+      const key = await subtle.importKey(
+        "raw",
+        data(),
+        { name: "HMAC", hash: "SHA-256" },
+        false,
+        ["sign", "verify"],
+      );
+      const signature = await subtle.sign(collecting("HMAC"), key, data());
+      const digest = await subtle.digest(collecting("SHA-1"), data());
+      return [
+        await subtle.verify("HMAC", key, signature, data()),
+        await subtle.verify(collecting("HMAC"), key, signature, data()),
+        new DataView(digest).getUint32(0),
+      ];
+    },
+    [true, true, 0x70378071],
+  ],
   [
     "headers",
     () =>
