@@ -40,6 +40,7 @@ REQUESTS = [
         (path, None)
         for path in ("/threads", "/back", "/late", "/openapi.json", "/absent")
     ),
+    *((path, None) for path in ("/locals", "/executor", "/lock")),
     *[("/count", None)] * 130,
 ]
 

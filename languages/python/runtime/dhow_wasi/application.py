@@ -32,6 +32,7 @@ from . import (
     fcntl,
     files,
     hashing,
+    identity,
     imports,
     locks,
     loop,
@@ -56,6 +57,7 @@ class Application:
 
         # It is frozen, but `unittest` and `contextlib` set an exception's traceback.
         Err.__setattr__ = Exception.__setattr__  # type: ignore[method-assign]
+        identity.install()
         files.install(settings.get("roots", []))
         # A project may have its own world, without TLS or SQLite.
         if importlib.util.find_spec("wit_world.imports.tls"):
@@ -69,7 +71,8 @@ class Application:
         if files.IS_STAGED:
             importlib.import_module(".nesting", __package__).install()
         hashing.install()
-        vars(time)["sleep"] = waiting.sleep
+        # A built-in function does not become a method in a class.
+        vars(time)["sleep"] = staticmethod(waiting.sleep)
         locks.install()
         fcntl.install()
         threads.install()

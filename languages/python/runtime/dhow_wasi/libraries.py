@@ -3,7 +3,6 @@
 
 import asyncio
 import contextlib
-import contextvars
 import functools
 import importlib
 import os
@@ -155,9 +154,13 @@ def _send_saved_files(utils: Any) -> None:
     utils.send_from_directory = send_from_directory
 
 
-async def _run_without_thread(call: Callable[..., Any], *args: Any, **_: Any) -> Any:
-    run = contextvars.copy_context().run
-    future = asyncio.get_running_loop().run_in_executor(None, run, call, *args)
+async def _run_without_thread(
+    call: Callable[..., Any], *args: Any, limiter: Any = None, **_: Any
+) -> Any:
+    if limiter:
+        async with limiter:
+            return await _run_without_thread(call, *args)
+    future = asyncio.get_running_loop().run_in_executor(None, call, *args)
     if future.done():
         return future.result()
     # As with a thread, a cancellation does not skip the call.

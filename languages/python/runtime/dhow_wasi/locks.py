@@ -50,13 +50,17 @@ class Waiter:
     def _wait(self, seconds: float | None) -> None:
         turn = waiting.paused_loops[-1] if waiting.paused_loops else None
         # Other tasks may need a lock that is held.
-        is_free = not (waiting.held or waiting.running or asyncio._get_running_loop())
-        if turn and is_free:
+        is_free = not waiting.held or self._is_held_elsewhere()
+        if turn and is_free and not (waiting.running or asyncio._get_running_loop()):
             turn(seconds, lambda: not self.is_locked)
         elif seconds is None and self._is_hopeless():
             raise waiting.Deadlock
         else:
             waiting.wait(timeout=seconds, is_done=lambda: not self.is_locked)
+
+    def _is_held_elsewhere(self) -> bool:
+        """Whether only a task of the paused loop can end the wait."""
+        return False
 
     def _is_hopeless(self) -> bool:
         has_interrupted = bool(waiting.running or waiting.paused_loops)
@@ -82,8 +86,11 @@ class Lock(Waiter):
         if waiting.is_guarded and not (waiting.held or waiting.running):
             waiting.catch_up()
 
+    def _is_held_elsewhere(self) -> bool:
+        return not self.owner
+
     def _is_hopeless(self) -> bool:
-        return self.owner < len(waiting.running)
+        return self.owner < len(waiting.running) or super()._is_hopeless()
 
 
 class RLock(threading._PyRLock):  # type: ignore[misc,name-defined]

@@ -2,20 +2,25 @@
 """Makes asyncio work without threads and interrupts.
 
 A function that would get a thread runs in place. While it waits for an event, a queue or
-a pool, the loop turns within that wait, because only other tasks can end it.
+a pool, the loop turns within that wait, because only other tasks can end it. Functions
+that overlap in this way have the identities of different threads.
 """
 
 import asyncio
+import contextvars
+import functools
 import itertools
 import selectors
 import signal
+import threading
 import time
 import weakref
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from typing import Any
 
-from . import waiting
+from . import identity, waiting
 
 # How long a waiting function keeps out those of later tasks, which would wait on top of it.
 PRIORITY_SECONDS = 1
@@ -28,9 +33,38 @@ _progress: weakref.WeakKeyDictionary[Any, tuple[int, int]] = weakref.WeakKeyDict
 
 
 @dataclass
+class Pool:
+    """The identities of an executor's threads. The one that was used last goes first."""
+
+    free: int = DEPTH_MAX
+    initialize: Callable[[], object] = bool
+    idle: list[threading.Thread] = field(default_factory=list)
+
+    def run(self, function: Callable[[], Any]) -> Any:
+        if not self.idle:
+            new = threading.Thread(daemon=True)
+            identity.start(new)
+            with identity.acting_as(new):
+                self.initialize()
+            self.idle.append(new)
+        thread = self.idle.pop()
+        try:
+            with identity.acting_as(thread):
+                return function()
+        finally:
+            self.idle.append(thread)
+
+
+_pools: weakref.WeakKeyDictionary[object, Pool] = weakref.WeakKeyDictionary()
+
+
+@dataclass(eq=False)
 class Call:
     future: asyncio.Future[Any]
     function: Callable[[], Any]
+    pool: Pool
+    # The thread of the event loop.
+    caller: threading.Thread
     task: int
     step: int
     # Whether its present wait has ended.
@@ -43,6 +77,7 @@ class Call:
 
 
 class Loop(asyncio.selector_events.BaseSelectorEventLoop):
+    _default_executor: Any
     _ready: Any
     _run_once: Callable[[], None]
 
@@ -56,11 +91,19 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
     def run_in_executor(  # type: ignore[override]
         self, executor: Any, func: Callable[..., Any], *args: Any
     ) -> asyncio.Future[Any]:
+        executor = executor or self._default_executor
+        if executor and not isinstance(executor, ThreadPoolExecutor):
+            return super().run_in_executor(executor, func, *args)
+        pool = _pools.get(executor or self)
+        if not pool:
+            pool = _pools[executor or self] = _pool_of(executor)
+        # A postponed call would otherwise see the variables of another task.
+        function = functools.partial(contextvars.copy_context().run, func, *args)
         future = self.create_future()
         owner = asyncio.current_task(self) or future
         task, step = _progress.get(owner) or (next(_numbers), 0)
         _progress[owner] = task, step + 1
-        self._offer(Call(future, lambda: func(*args), task, step))
+        self._offer(Call(future, function, pool, identity.current, task, step))
         return future
 
     def add_signal_handler(  # type: ignore[override]
@@ -73,7 +116,8 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
 
     def _offer(self, call: Call) -> None:
         depth = len(self._calls)
-        if not depth or (depth < DEPTH_MAX and call.is_ahead_of(self._calls[-1])):
+        has_room = depth < DEPTH_MAX and call.pool.free > 0
+        if not depth or (has_room and call.is_ahead_of(self._calls[-1])):
             self._run(call)
         else:
             self._calls[-1].postponed.append(call)
@@ -82,9 +126,10 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
         if call.future.done():
             return
         self._calls.append(call)
+        call.pool.free -= 1
         try:
             with waiting.outside_of_event_loop(self._turn):
-                result = call.function()
+                result = call.pool.run(call.function)
         except Exception as error:  # noqa: BLE001
             if not call.future.done():
                 call.future.set_exception(error)
@@ -93,11 +138,16 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
                 call.future.set_result(result)
         finally:
             self._calls.pop()
+            call.pool.free += 1
             for later in call.postponed:
                 self.call_soon(self._offer, later)
 
     def _turn(self, timeout: float | None, is_done: Callable[[], object]) -> None:
         """Runs the loop within a wait of the innermost call."""
+        with identity.acting_as(self._calls[-1].caller):
+            self._turn_until(timeout, is_done)
+
+    def _turn_until(self, timeout: float | None, is_done: Callable[[], object]) -> None:
         call, pending = self._calls[-1], len(self._ready)
         free = tick = time.monotonic()
         end = float("inf") if timeout is None else free + timeout
@@ -125,10 +175,12 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
 
     def _admit(self, call: Call) -> None:
         """Runs the postponed calls, since one of them may be what the call waits for."""
-        while call.postponed and call is self._calls[-1] and not call.is_over():
-            if len(self._calls) == DEPTH_MAX:
+        while call is self._calls[-1] and not call.is_over():
+            later = next((it for it in call.postponed if it.pool.free > 0), None)
+            if not later or len(self._calls) == DEPTH_MAX:
                 return
-            self._run(call.postponed.pop(0))
+            call.postponed.remove(later)
+            self._run(later)
 
     def _select(self, readers: Any, writers: Any, _: Any, timeout: float | None) -> Any:
         """A job or a signal handler ends the wait if it gives the loop work."""
@@ -142,6 +194,12 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
         """Does nothing, because no other thread can wake the loop."""
 
     _close_self_pipe = _write_to_self = _make_self_pipe
+
+
+def _pool_of(executor: Any) -> Pool:
+    if not executor:
+        return Pool()
+    return Pool(executor._max_workers, executor._create_worker_context().initialize)
 
 
 def install() -> None:

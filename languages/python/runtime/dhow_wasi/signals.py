@@ -10,11 +10,12 @@ import importlib
 import os
 import signal
 import sys
+import threading
 from typing import Any
 
 from componentize_py_types import Err
 
-from . import waiting
+from . import identity, waiting
 
 # A handler's instance gets no signals, because it ends without notice.
 is_command = False
@@ -71,7 +72,8 @@ def _check_notice() -> None:
 def _raise(number: int, /) -> None:
     handler = signal.getsignal(number)
     if callable(handler):
-        handler(number, sys._getframe(1))
+        with identity.acting_as(threading.main_thread()):
+            handler(number, sys._getframe(1))
     elif number == signal.SIGINT and handler != signal.SIG_IGN:
         raise KeyboardInterrupt
     elif handler != signal.SIG_IGN:

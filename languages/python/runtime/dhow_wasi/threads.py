@@ -5,7 +5,6 @@ They are the network loop of paho-mqtt, an event loop of asyncio, and a server o
 `http.server`, which prometheus_client uses. Each is a loop around one `select`.
 """
 
-import _thread
 import asyncio
 import selectors
 import sys
@@ -14,7 +13,7 @@ import time
 import traceback
 from typing import Any
 
-from . import mqtt, waiting
+from . import identity, mqtt, waiting
 from .waiting import Deadlock, Job, Steps, Wish
 
 # How long a client of a server may be silent: before its request, and within it.
@@ -24,23 +23,16 @@ REFUSAL = (
     "loop with `time.sleep`, or run the work in its own container"
 )
 
-_threads: dict[Job, Any] = {}
-
 
 def install() -> None:
     threading.Thread.start = _start  # type: ignore[assignment,method-assign]
-    vars(threading)["get_ident"] = _get_ident
 
 
 def finish() -> None:
     """Does what threads would have done before the interpreter ends."""
     if waiting.jobs:
         waiting.catch_up()
-        waiting.wait(is_done=lambda: all(it.daemon for it in _threads.values()))
-
-
-def _get_ident() -> int:
-    return id(waiting.running[-1]) if waiting.running else _thread.get_ident()
+        waiting.wait(is_done=lambda: all(it.thread.daemon for it in waiting.jobs))
 
 
 def _start(thread: Any) -> None:
@@ -69,18 +61,17 @@ def _start(thread: Any) -> None:
         except (Exception, SystemExit):  # noqa: BLE001
             thread._invoke_excepthook(thread)
         finally:
-            del _threads[job], vars(threading)["_active"][id(job)]
+            del vars(threading)["_active"][thread.ident]
 
     def join(timeout: float | None = None) -> None:
         if job in waiting.running:
             raise RuntimeError("cannot join current thread")
-        waiting.wait(timeout=timeout, is_done=lambda: job not in _threads)
+        waiting.wait(timeout=timeout, is_done=lambda: job not in waiting.jobs)
 
-    job = Job(run(), is_awaited)
-    thread.join, thread.is_alive = join, lambda: job in _threads
-    thread._ident = id(job)
-    thread._started.set()
-    _threads[job] = vars(threading)["_active"][id(job)] = thread
+    job = Job(thread, run(), is_awaited)
+    thread.join, thread.is_alive = join, lambda: job in waiting.jobs
+    identity.start(thread)
+    vars(threading)["_active"][thread.ident] = thread
     waiting.jobs.append(job)
 
 

@@ -7,10 +7,14 @@ runs only while the program sleeps or waits for a lock, a socket or a serial por
 
 import asyncio
 import contextlib
+import contextvars
 import select
+import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any
+
+from . import identity
 
 # The interval at which a wait asks the inputs that have no descriptor.
 POLL_SECONDS = 0.01
@@ -61,8 +65,15 @@ class Deadlock(RuntimeError):
 
 
 class Job:
-    def __init__(self, steps: Steps, is_awaited: Callable[[], bool] | None) -> None:
+    def __init__(
+        self,
+        thread: threading.Thread,
+        steps: Steps,
+        is_awaited: Callable[[], bool] | None,
+    ) -> None:
         """Only a job that the program calls, as it does an event loop, has `is_awaited`."""
+        self.thread = thread
+        self.context = contextvars.Context()
         self.steps, self.is_awaited = steps, is_awaited
         self.wish: Callable[[], Wish] = lambda: ((), (), 0)
         self.last_step = time.monotonic()
@@ -70,8 +81,8 @@ class Job:
     def step(self) -> None:
         running.append(self)
         try:
-            with outside_of_event_loop():
-                self.wish = next(self.steps)
+            with outside_of_event_loop(), identity.acting_as(self.thread):
+                self.wish = self.context.run(next, self.steps)
         except StopIteration:
             pass
         finally:

@@ -14,6 +14,8 @@ from pymodbus.client import ModbusTcpClient
 
 stop, subscribed, lock = threading.Event(), threading.Event(), threading.Lock()
 received = queue.Queue()
+local = threading.local()
+local.owner = "main"
 readings = prometheus_client.Counter("readings", "The readings that were published")
 
 
@@ -24,7 +26,7 @@ def read(address):
 
 def on_message(_client, _data, message):
     """Uses the lock and the connection that the main program uses too."""
-    received.put((message.payload.decode(), read(100)))
+    received.put((message.payload.decode(), read(100), vars(local)))
 
 
 signal.signal(signal.SIGTERM, lambda *_: stop.set())

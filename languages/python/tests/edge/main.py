@@ -1,9 +1,11 @@
 """A FastAPI application with SQLModel, state in memory, a periodic task and a WebSocket."""
 
 import asyncio
+import contextvars
 import importlib
 import os
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
 from typing import Annotated
 
@@ -110,6 +112,81 @@ async def back():
         asyncio.to_thread(event.wait),
         anyio.to_thread.run_sync(event.set),
     )
+
+
+class Account(threading.local):
+    def __init__(self, user):
+        self.user = user
+
+
+@app.get("/locals")
+async def locals_of_threads():
+    """Two functions and the loop overlap, and each keeps its own values."""
+    account, variable = Account("nobody"), contextvars.ContextVar("user", default=None)
+    entered, finished, lock = threading.Event(), threading.Event(), threading.RLock()
+    threads = {threading.get_ident()}
+
+    def log_in(user):
+        seen = [account.user, variable.get()]
+        account.user = user
+        variable.set(user)
+        threads.add(threading.current_thread().ident)
+        return seen
+
+    def first():
+        seen = log_in("first")
+        entered.set()
+        finished.wait()
+        return [*seen, account.user, variable.get()]
+
+    def second():
+        entered.wait()
+        seen = log_in("second")
+        finished.set()
+        return seen
+
+    async def meanwhile():
+        while not entered.is_set():
+            await asyncio.sleep(0.01)
+        return account.user
+
+    async def run(function):
+        return await asyncio.get_running_loop().run_in_executor(None, function)
+
+    account.user = "loop"
+    seen = await asyncio.gather(run(first), run(second), meanwhile())
+    with lock:
+        is_shared = await asyncio.to_thread(lock.acquire, blocking=False)
+    return seen, account.user, len(threads), is_shared
+
+
+@app.get("/executor")
+async def executor_with_one_thread():
+    """Its functions share their values, and do not overlap."""
+    local, loop = threading.local(), asyncio.get_running_loop()
+
+    def work(name, seconds):
+        local.steps.append(name)
+        threading.Event().wait(seconds)
+        local.steps.append(name)
+        return "".join(local.steps)
+
+    async def run(*args):
+        return await loop.run_in_executor(pool, work, *args)
+
+    with ThreadPoolExecutor(1, initializer=lambda: setattr(local, "steps", [])) as pool:
+        return await asyncio.gather(run("a", 1.2), run("b", 0))
+
+
+@app.get("/lock")
+async def lock_of_a_task():
+    """A function waits for a lock that a task holds."""
+    lock = threading.Lock()
+    lock.acquire()
+    asyncio.get_running_loop().call_later(0.01, lock.release)
+    await asyncio.to_thread(lock.acquire)
+    lock.release()
+    return "acquired"
 
 
 @app.get("/late")
