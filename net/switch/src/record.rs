@@ -51,6 +51,8 @@ pub enum Failure {
     Unread,
     /// A handler was terminated because it still computed long after its client had left.
     Spun,
+    /// A handler failed or was terminated after its response was complete.
+    Unfinished,
 }
 
 impl Failure {
@@ -163,6 +165,15 @@ impl ClientRecord {
         if counts.abandoned > 0 {
             counts.outcomes.failed += 1;
             counts.note_failure(Failure::Spun);
+        }
+    }
+
+    /// Counts a [`Failure::Unfinished`], unless no client has sent a request.
+    pub fn count_unfinished(&self) {
+        let mut counts = self.counts.lock();
+        if counts.requests.begun > 0 {
+            counts.outcomes.failed += 1;
+            counts.note_failure(Failure::Unfinished);
         }
     }
 

@@ -145,17 +145,40 @@ pub struct HttpServing {
     pub requests: u32,
     /// Whether requests say which pod they come from.
     pub client_identity: bool,
+    /// The time in which a handler must begin its response, or finish an event.
+    pub response_max_ms: u32,
+    /// The time for which a handler may go on once its response is complete.
+    pub later_work_max_ms: u32,
 }
 
 impl HttpServing {
     /// Requests that a container works on at a time if its Pod does not say: a quarter of a node's instances, so that one
     /// container cannot take them all.
     pub const REQUESTS_DEFAULT: u32 = 128;
+    /// Both time limits of a handler if its Pod does not say: ten minutes.
+    pub const TIMEOUT_DEFAULT_MS: u32 = 600_000;
+
+    /// Returns [`Self::response_max_ms`].
+    pub fn response_max(self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.response_max_ms.into())
+    }
+
+    /// Returns [`Self::later_work_max_ms`].
+    pub fn later_work_max(self) -> std::time::Duration {
+        std::time::Duration::from_millis(self.later_work_max_ms.into())
+    }
 }
 
 impl Default for HttpServing {
     fn default() -> Self {
-        Self { reuse: 1, concurrency: 1, requests: Self::REQUESTS_DEFAULT, client_identity: false }
+        Self {
+            reuse: 1,
+            concurrency: 1,
+            requests: Self::REQUESTS_DEFAULT,
+            client_identity: false,
+            response_max_ms: Self::TIMEOUT_DEFAULT_MS,
+            later_work_max_ms: Self::TIMEOUT_DEFAULT_MS,
+        }
     }
 }
 

@@ -65,7 +65,7 @@ pub struct Config {
     pub code: Code,
     /// Keeps the code of other versions until [`Engine::remove_other_code`], so that an update can be undone offline.
     pub keep_other_code: bool,
-    /// Maximum time that an HTTP instance may keep running after its clients have disconnected.
+    /// Maximum time that an HTTP instance may keep running after its clients have left without a complete response.
     pub linger_max: Duration,
     /// Maximum time that an HTTP request waits for its turn, for memory and for an instance. Then it gets a 503.
     pub queue_max: Duration,

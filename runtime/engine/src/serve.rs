@@ -44,7 +44,7 @@ use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, Version, header};
 use http_body_util::{BodyExt, Full};
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use wasmtime_wasi_http::WasiBody;
@@ -55,11 +55,11 @@ use crate::cpu::meter::{Meter, Metered};
 use crate::engine::Engine;
 use crate::host_file_threads::FileThreads;
 use crate::io::output::Sink;
-use clients::{Guests, InlineHandler};
+use clients::{Delivery, Guests, InlineHandler};
 use concurrent_instances::ConcurrentInstances;
 use connection_timeouts::{Protocol, TimedStream};
 use instance_slots::Requester;
-use instances::{Answer, Failure, IdlePool, Instances, Reply};
+use instances::{Answer, Failure, HandlerEnd, IdlePool, Instances, Reply};
 use outcomes::{CountedBody, CountedClient, Exchange};
 use ports::{Ports, listen};
 use probe_reserve::ProbeReserve;
@@ -79,8 +79,6 @@ const KEPT_BYTES_MAX: usize = 64 << 10;
 /// How long a client that has connected and asked nothing is waited for when the container is to stop: its request may be on
 /// its way.
 const FIRST_MAX: Duration = Duration::from_millis(100);
-/// Maximum time that a handler may take to respond to a client that waits.
-const ANSWER_MAX: Duration = Duration::from_secs(600);
 /// How long nothing may come for a client that has ended its own side of the connection. Some do that and still listen, but
 /// most have given up, and their guests would keep those of others waiting.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
@@ -112,6 +110,7 @@ pub(crate) struct Service {
     /// One for each program.
     instances: Vec<Arc<Instances>>,
     calls: Option<Arc<LocalCalls>>,
+    call_ended: Arc<Notify>,
     desired_state: watch::Receiver<DesiredState>,
     /// Answers local calls and ends idle instances.
     _keeper: JoinSet<()>,
@@ -157,13 +156,14 @@ impl Service {
         });
         let server = Server::new(engine, &instances[0], shared, application);
         let mut keeper = JoinSet::new();
+        let call_ended = Arc::<Notify>::default();
         if let Some(receiver) = receiver {
-            keeper.spawn(local_calls::serve(server.clone(), receiver));
+            keeper.spawn(local_calls::serve(server.clone(), receiver, call_ended.clone()));
         }
         if serving.reuse > 1 {
             keeper.spawn(pool.end_idle());
         }
-        Ok(Self { server, instances, calls, desired_state: shared.desired_state(), _keeper: keeper })
+        Ok(Self { server, instances, calls, call_ended, desired_state: shared.desired_state(), _keeper: keeper })
     }
 
     pub(crate) fn instances(&self) -> &[Arc<Instances>] {
@@ -254,7 +254,7 @@ impl Service {
                 let closes_at = if is_late { deadline.min(Instant::now() + LATE_REQUESTS_GRACE) } else { deadline };
                 let drained = async {
                     timeout_at(closes_at, connections.finish()).await?;
-                    timeout_at(deadline, Box::pin(self.server.finish())).await
+                    timeout_at(deadline, Box::pin(self.finish_handlers())).await
                 };
                 tokio::select! {
                     drained = drained => match drained {
@@ -265,6 +265,14 @@ impl Service {
                 }
             }
             DesiredState::Kill => End::requested(DesiredState::Kill),
+        }
+    }
+
+    /// Waits for the handlers that have no connection: shared instances, and then local calls, which those may start.
+    async fn finish_handlers(&self) {
+        self.server.finish().await;
+        while self.calls.as_ref().is_some_and(|calls| !calls.is_idle()) {
+            self.call_ended.notified().await;
         }
     }
 }
@@ -422,7 +430,7 @@ impl Server {
         if let Some(span) = span {
             self.end(span, address, edge, response.status());
         }
-        exchange.respond(response)
+        exchange.respond(response, guests.lock().delivery.take())
     }
 
     /// Says who has asked whom.
@@ -529,9 +537,10 @@ impl Server {
         let instances = self.instances.clone();
         let guest = self.metered(async move {
             // A future that is created outside this block would be stored twice, and copied with each move.
-            instances.work(request, requester, reply).await;
+            let end = instances.work(request, requester, reply).await;
             // Its body may have been longer on its way than its head.
             drop(open);
+            end
         });
         let mut guest = InlineHandler::new(guest, guests);
         // The guest runs in the client's own task until it answers: most are done by then, and never need a task or
@@ -539,16 +548,21 @@ impl Server {
         let answer = tokio::select! {
             biased;
             answer = &mut answer => {
-                guest.spawn();
+                guest.spawn(self);
                 answer
             }
-            () = &mut guest => match answer.await {
+            end = &mut guest => match answer.await {
                 // Nothing has been sent yet: the client is told of the failure instead.
                 Ok(Ok(response)) if is_truncated(&response) => Ok(Err(Failure::NoAnswer)),
-                answer => answer,
+                answer => {
+                    if end == HandlerEnd::FailedAfterResponse {
+                        self.instances.count_later_failure();
+                    }
+                    answer
+                }
             },
             // The sleep is made when there is something to wait for.
-            () = async { sleep(ANSWER_MAX).await } => {
+            () = async { sleep(self.instances.serving().response_max()).await } => {
                 guest.terminate();
                 return self.late();
             }
@@ -565,14 +579,14 @@ impl Server {
     ) -> Answer {
         let ticket = self.instances.ticket(requester);
         let Some(_slot) = self.instances.slot(ticket).await else { return Err(self.instances.note_busy()) };
-        let deadline = Instant::now() + ANSWER_MAX;
+        let deadline = Instant::now() + self.instances.serving().response_max();
         loop {
             let (reply, answer) = Reply::new();
             let client = self.crowd.give(&self.instances, (request, ticket), reply, |work| self.metered(work));
             match timeout_at(deadline, answer).await {
                 Ok(Ok(Err(Failure::Again(again)))) => request = *again,
                 Ok(answer) => {
-                    guests.lock().shared = Some(client);
+                    guests.lock().delivery = Some(Delivery::Shared(client));
                     return answer.unwrap_or(Err(Failure::NoAnswer));
                 }
                 Err(_) => {
@@ -591,18 +605,22 @@ impl Server {
         }
         loop {
             let before = writes.load(Ordering::Relaxed);
-            // Who lets guests go on for less than that without a client does not want them to go on longer here.
-            sleep(self.linger_max.min(SILENCE_MAX)).await;
+            sleep(self.silence_max()).await;
             if before.is_multiple_of(2) && writes.load(Ordering::Relaxed) == before {
                 return;
             }
         }
     }
 
+    /// Returns [`SILENCE_MAX`], unless handlers get less time than that without a client.
+    fn silence_max(&self) -> Duration {
+        self.linger_max.min(SILENCE_MAX)
+    }
+
     /// Lets the handlers of a client that has left run to their end, for a limited time.
-    async fn see_off(&self, guests: &Mutex<Guests>) {
+    async fn see_off(self: &Arc<Self>, guests: &Mutex<Guests>) {
         let guests = std::mem::take(&mut *guests.lock());
-        guests.finish(self.linger_max, || self.instances.note_linger_timeout(self.linger_max)).await;
+        guests.finish(self).await;
     }
 
     /// Waits for the shared instances of all programs, which outlive the connections of their clients.
@@ -619,11 +637,16 @@ impl Server {
     }
 
     fn late(&self) -> Answer {
-        self.instances.note_fault(FaultReason::TimedOut, "the program did not respond in time and was terminated");
+        let why = format!(
+            "the program did not respond within {:?}, and was terminated; the annotation `dhow.dev/handler-timeout` \
+             sets the limit",
+            self.instances.serving().response_max()
+        );
+        self.instances.note_fault(FaultReason::TimedOut, &why);
         Err(Failure::Late)
     }
 
-    fn metered<F: Future<Output = ()> + Send + 'static>(&self, guest: F) -> Metered<F> {
+    fn metered<F: Future<Output: Send> + Send + 'static>(&self, guest: F) -> Metered<F> {
         Metered::new(guest, self.meter.clone())
     }
 }

@@ -124,7 +124,14 @@ async fn start(
         let namespace = &template.net().identity().namespace;
         let claims =
             claims.get_or_insert_with(|| Arc::new(engine.instance_slots().claims(namespace, serving.requests)));
-        let calls = Calls::new((handler, source.name()), (program, template), claims.clone(), sink, shared);
+        let calls = Calls::new(
+            (handler, source.name()),
+            (program, template),
+            claims.clone(),
+            serving.response_max(),
+            sink,
+            shared,
+        );
         opened.push((source, calls));
     }
     shared.watch_outages(opened.iter().filter_map(|(source, _)| source.outage()).collect());

@@ -1,7 +1,7 @@
 //! Dhow's Pod annotations, and warnings about unknown or misplaced ones.
 
 use super::per_device::{CHOSEN, CONFIGURATION, PER_NODE, PER_SITE};
-use super::serving::{self, HTTP_CLIENT_IDENTITY, HTTP_CONCURRENCY, HTTP_REQUESTS, HTTP_REUSE};
+use super::serving::{self, HANDLER_TIMEOUT, HTTP_CLIENT_IDENTITY, HTTP_CONCURRENCY, HTTP_REQUESTS, HTTP_REUSE};
 use crate::field::{Fault, Faults, Path};
 use crate::{Tree, meta};
 
@@ -20,8 +20,17 @@ pub const OF_CLUSTER: &str = "cluster";
 /// Those that say one of a few words.
 const WORDS: [(&str, &[&str]); 3] =
     [(CORE_DUMP, &["true", "false"]), (HTTP_CLIENT_IDENTITY, &["true", "false"]), (KEYVALUE, &[OF_CLUSTER])];
-const KNOWN: [&str; 8] =
-    [CORE_DUMP, HTTP_CLIENT_IDENTITY, HTTP_CONCURRENCY, HTTP_REQUESTS, HTTP_REUSE, KEYVALUE, PER_NODE, PER_SITE];
+const KNOWN: [&str; 9] = [
+    CORE_DUMP,
+    HANDLER_TIMEOUT,
+    HTTP_CLIENT_IDENTITY,
+    HTTP_CONCURRENCY,
+    HTTP_REQUESTS,
+    HTTP_REUSE,
+    KEYVALUE,
+    PER_NODE,
+    PER_SITE,
+];
 
 /// The faults of these annotations; `path` is `metadata.annotations`, `tree` the pod or the template.
 pub(super) fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
@@ -64,6 +73,7 @@ mod tests {
             CORE_DUMP: "true", HTTP_REUSE: "2", "dhow.dev/http-resue": "2", "example.com/x": "y", "dhow.dev": "z",
             "dhow.dev/compose-hash": "1"}}});
         let want = "metadata.annotations[dhow.dev/http-resue]: unknown annotation; known annotations are dhow.dev/core-dump, \
+                    dhow.dev/handler-timeout, \
                     dhow.dev/http-client-identity, dhow.dev/http-concurrency, dhow.dev/http-requests, dhow.dev/http-reuse, dhow.dev/keyvalue, \
                     dhow.dev/per-node, dhow.dev/per-site";
         assert_eq!(warnings(&Path::root("metadata.annotations"), &tree), [want]);

@@ -14,6 +14,14 @@ pub const HTTP_CLIENT_IDENTITY: &str = "dhow.dev/http-client-identity";
 /// The largest number that these annotations take.
 pub const HTTP_NUMBER_MAX: u32 = 1_000_000;
 
+/// The time in which a handler must respond, and for which it may work after that; `10m` if the pod does not say.
+pub const HANDLER_TIMEOUT: &str = "dhow.dev/handler-timeout";
+
+/// Parses a value of [`HANDLER_TIMEOUT`], which is from a second to a day.
+pub fn handler_timeout_ms(value: &str) -> Option<u32> {
+    dhow_types::duration_ms(value).filter(|ms| (1000..=86_400_000).contains(ms))?.try_into().ok()
+}
+
 /// The faults of these annotations; `path` is `metadata.annotations`, `tree` the pod or the template.
 pub(super) fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
     for name in [HTTP_REUSE, HTTP_CONCURRENCY, HTTP_REQUESTS] {
@@ -23,12 +31,28 @@ pub(super) fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
             faults.push(Fault::invalid(path.key(name), value, words));
         }
     }
+    if let Some(value) = meta::annotation(tree, HANDLER_TIMEOUT).filter(|value| handler_timeout_ms(value).is_none()) {
+        faults.push(Fault::invalid(path.key(HANDLER_TIMEOUT), value, "must be a duration from 1s to 24h, such as 30m"));
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_timeout_is_from_a_second_to_a_day() {
+        for (value, ms) in
+            [("1s", Some(1000)), ("24h", Some(86_400_000)), ("999ms", None), ("25h", None), ("0", None), ("60", None)]
+        {
+            let mut faults = Faults::new();
+            let tree = json!({"metadata": {"annotations": {HANDLER_TIMEOUT: value}}});
+            validate(&Path::root("metadata.annotations"), &tree, &mut faults);
+            assert_eq!(handler_timeout_ms(value), ms, "{value}");
+            assert_eq!(faults.iter().count(), usize::from(ms.is_none()), "{value}");
+        }
+    }
 
     #[test]
     fn only_numbers_that_make_sense_are_taken() {

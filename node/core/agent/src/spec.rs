@@ -165,10 +165,14 @@ fn serving(annotations: Option<&BTreeMap<String, String>>) -> HttpServing {
         (1..=http_serving::HTTP_NUMBER_MAX).contains(&value).then_some(value)
     };
     let default = HttpServing::default();
+    let timeout = annotations.and_then(|all| all.get(http_serving::HANDLER_TIMEOUT));
+    let timeout_ms = timeout.and_then(|value| http_serving::handler_timeout_ms(value));
     HttpServing {
         reuse: number(http_serving::HTTP_REUSE).unwrap_or(default.reuse),
         concurrency: number(http_serving::HTTP_CONCURRENCY).unwrap_or(default.concurrency),
         requests: number(http_serving::HTTP_REQUESTS).unwrap_or(default.requests),
+        response_max_ms: timeout_ms.unwrap_or(default.response_max_ms),
+        later_work_max_ms: timeout_ms.unwrap_or(default.later_work_max_ms),
         client_identity: annotations
             .and_then(|all| all.get(http_serving::HTTP_CLIENT_IDENTITY))
             .is_some_and(|value| value == "true"),
@@ -248,6 +252,8 @@ mod tests {
         };
         assert_eq!(annotated("128", "16"), HttpServing { reuse: 128, concurrency: 16, ..HttpServing::default() });
         assert_eq!(annotated("0", "many"), HttpServing::default());
+        let timed = serving(Some(&BTreeMap::from([(http_serving::HANDLER_TIMEOUT.to_owned(), "1h".to_owned())])));
+        assert_eq!((timed.response_max_ms, timed.later_work_max_ms), (3_600_000, 3_600_000));
         for (annotation, value, want) in
             [(KEYVALUE, "cluster", true), (KEYVALUE, "", false), (CORE_DUMP, "cluster", false)]
         {

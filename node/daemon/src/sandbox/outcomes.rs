@@ -87,6 +87,7 @@ fn describe(failure: Option<Failure>) -> String {
         Some(Failure::Cut) => "the response ended before its body was complete".to_owned(),
         Some(Failure::Unread) => "the program accepted the connection, but did not read the request".to_owned(),
         Some(Failure::Spun) => "the handler still computed long after its client had left".to_owned(),
+        Some(Failure::Unfinished) => "the handler did not finish its work after the response".to_owned(),
         None => "the handler failed".to_owned(),
     }
 }

@@ -3,7 +3,8 @@
 //! Each instance is a task with a queue. A request goes to the first instance that has capacity and has not reached the
 //! end of its lifetime; if there is none, a new one is created. A trap fails only the instance's in-flight requests;
 //! queued requests move to another instance. A request keeps running when its client disconnects, because it cannot be
-//! canceled on its own; an instance that keeps running without any client is terminated.
+//! canceled on its own; an instance that keeps running without any client is terminated. Wasmtime does not tell which
+//! request a task belongs to, so an instance gets the time for later work if any of its responses may have left some.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -62,6 +63,20 @@ struct Load {
     clients: AtomicU32,
     /// Set while it waits for memory or a slot on behalf of a client. Probes must not wait with it.
     is_queued: AtomicBool,
+    /// Whether a response has become complete since the instance was last found idle.
+    has_responded: AtomicBool,
+    phase: Mutex<Phase>,
+}
+
+/// What an instance is doing.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Phase {
+    /// Some request has no response yet.
+    #[default]
+    Answering,
+    /// All responses have begun, and tasks may still run.
+    Finishing,
+    Idle,
 }
 
 /// A client's part in an instance.
@@ -74,6 +89,11 @@ impl InstanceClient {
     fn new(load: &Arc<Load>, task: AbortHandle) -> Self {
         load.clients.fetch_add(1, Ordering::Relaxed);
         Self { load: load.clone(), task }
+    }
+
+    /// Leaves with a complete response.
+    pub(crate) fn complete(self) {
+        self.load.has_responded.store(true, Ordering::Relaxed);
     }
 
     /// Ends the instance, with all that it works on.
@@ -220,6 +240,7 @@ async fn work(
         };
         let mut working = FuturesUnordered::from_iter([answer(first)]);
         let (mut open, mut kept_until) = (true, Instant::now());
+        let mut is_idle = false;
         while open || !working.is_empty() {
             tokio::select! {
                 biased;
@@ -227,14 +248,25 @@ async fn work(
                     if result? != Requester::Node {
                         kept_until = Instant::now() + IDLE_MAX;
                     }
+                    if working.is_empty() {
+                        *load.phase.lock() = Phase::Finishing;
+                    }
                 }
                 job = queue.recv(), if open => match job {
                     Some(mut job) => {
                         accessor.with(|mut store| request_copy::for_reused_instance(&mut job.request, store.data_mut()));
+                        if std::mem::take(&mut is_idle) {
+                            load.has_responded.store(false, Ordering::Relaxed);
+                        }
+                        *load.phase.lock() = Phase::Answering;
                         working.push(answer(job));
                     }
                     None => open = false,
                 },
+                () = done(accessor), if working.is_empty() && !is_idle => {
+                    is_idle = true;
+                    *load.phase.lock() = Phase::Idle;
+                }
                 // What has been sent until then is still received.
                 () = sleep_until(kept_until), if working.is_empty() => queue.close(),
             }
@@ -247,14 +279,23 @@ async fn work(
     let ended = tokio::select! {
         biased;
         ended = owner.scope(ended) => ended.and_then(|result| result),
-        () = deserted(&load, linger_max) => {
-            instances.note_linger_timeout(linger_max);
+        desertion = deserted(&load, linger_max, instances.serving().later_work_max()) => {
+            match desertion {
+                Desertion::Idle => {}
+                Desertion::Abandoned => instances.note_linger_timeout(linger_max),
+                Desertion::Responded => instances.note_later_timeout(),
+            }
             Ok(())
         }
     };
+    // A request that is still open counts the failure itself.
+    let is_unnoticed = *load.phase.lock() != Phase::Answering && load.clients.load(Ordering::Relaxed) == 0;
     answers.end(ended.is_ok());
     if let Err(error) = &ended {
         instances.note_failure(error);
+        if is_unnoticed && load.has_responded.load(Ordering::Relaxed) {
+            instances.count_later_failure();
+        }
     }
     // Those that came while it ended have nothing to do with why.
     redirect(&mut queue).await;
@@ -275,17 +316,34 @@ async fn redirect(queue: &mut mpsc::Receiver<Job>) {
     }
 }
 
-/// Waits until an instance has had no client for so long. It takes up to twice that time to notice, and costs a busy
-/// instance no more than a look now and then.
-async fn deserted(load: &Load, max: Duration) {
+/// Why an instance has no client.
+enum Desertion {
+    Idle,
+    /// Its clients left before their responses were complete.
+    Abandoned,
+    /// It has completed a response, and still works.
+    Responded,
+}
+
+/// Waits until an instance has had no client for the time that applies to it. It takes up to the shorter of the two
+/// times longer to notice, and costs a busy instance no more than a look now and then.
+async fn deserted(load: &Load, linger_max: Duration, later_work_max: Duration) -> Desertion {
+    let period = linger_max.min(later_work_max);
     let mut last = None;
+    let mut alone_for = Duration::ZERO;
     loop {
-        sleep(max).await;
+        sleep(period).await;
         let taken = load.taken.load(Ordering::Relaxed);
         let now = (load.clients.load(Ordering::Relaxed) == 0).then_some(taken);
-        if now.is_some() && now == last {
-            return;
-        }
+        alone_for = if now.is_some() && now == last { alone_for + period } else { Duration::ZERO };
         last = now;
+        let (desertion, max) = match *load.phase.lock() {
+            Phase::Idle => (Desertion::Idle, linger_max),
+            _ if load.has_responded.load(Ordering::Relaxed) => (Desertion::Responded, later_work_max),
+            _ => (Desertion::Abandoned, linger_max),
+        };
+        if alone_for >= max {
+            return desertion;
+        }
     }
 }

@@ -152,13 +152,15 @@ impl Streams {
                 () = EXCHANGE.scope(exchange.clone(), stream) => {}
                 () = exchange.stalled(&server.stall_limit) => {}
             }
+            let written = async {
+                tokio::select! {
+                    biased;
+                    () = exchange.written() => {}
+                    () = server.stall_limit.reached(2 * STALL_MAX, || 1) => stuck.notify_one(),
+                }
+            };
             // The stream has ended; its handler may still be running.
-            server.see_off(&exchange.guests).await;
-            tokio::select! {
-                biased;
-                () = exchange.written() => {}
-                () = server.stall_limit.reached(2 * STALL_MAX, || 1) => stuck.notify_one(),
-            }
+            tokio::join!(server.see_off(&exchange.guests), written);
         };
         self.opened.fetch_add(1, Ordering::Relaxed);
         let mut tasks = self.tasks.lock();

@@ -71,6 +71,15 @@ pub(crate) enum Failure {
     Again(Box<Request<RequestBody>>),
 }
 
+/// How the work on a request has ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HandlerEnd {
+    /// The [`Answer`] tells whether the request has failed.
+    Answered,
+    /// The instance failed after its response had begun.
+    FailedAfterResponse,
+}
+
 /// A request waited for memory until its deadline.
 #[derive(Debug, thiserror::Error)]
 #[error(
@@ -100,6 +109,10 @@ impl Reply {
             // The receiver is gone when the client is; then nobody wants the answer.
             sender.send(answer).ok();
         }
+    }
+
+    fn is_sent(&self) -> bool {
+        self.0.lock().is_none()
     }
 
     /// Waits until the client has left without an answer.
@@ -273,17 +286,28 @@ impl Instances {
     /// Works on one request, from before its instance is there until that is given back.
     ///
     /// Each request allocates and moves this future, so the large futures of its branches are boxed.
-    pub(crate) async fn work(self: Arc<Self>, request: Request<RequestBody>, requester: Requester, reply: Reply) {
+    pub(crate) async fn work(
+        self: Arc<Self>,
+        request: Request<RequestBody>,
+        requester: Requester,
+        reply: Reply,
+    ) -> HandlerEnd {
         let ticket = self.ticket(requester);
         let (_slot, mut instance) = tokio::select! {
             biased;
             admitted = async { Some((self.slot(ticket).await?, self.obtain(ticket).await)) } => match admitted {
                 Some((slot, Ok(instance))) => (slot, instance),
-                Some((_, Err(error))) => return self.note_start_failure(&error, &reply),
-                None => return reply.send(Err(self.note_busy())),
+                Some((_, Err(error))) => {
+                    self.note_start_failure(&error, &reply);
+                    return HandlerEnd::Answered;
+                }
+                None => {
+                    reply.send(Err(self.note_busy()));
+                    return HandlerEnd::Answered;
+                }
             },
             // The handler has not started, so nothing is left half done.
-            () = reply.abandoned() => return,
+            () = reply.abandoned() => return HandlerEnd::Answered,
         };
         instance.served += 1;
         let owner = instance.store.data().memory.owner();
@@ -291,7 +315,7 @@ impl Instances {
         let result = match instance.store.data_mut().memory.watch_pages(reservation) {
             None => owner.clone().scope(instance.call(request, &reply)).await,
             Some(pages) => {
-                let has_responded = || reply.0.lock().is_none();
+                let has_responded = || reply.is_sent();
                 Box::pin(waiting::releasing(&pages, has_responded, owner.clone().scope(instance.call(request, &reply))))
                     .await
             }
@@ -316,11 +340,14 @@ impl Instances {
                     Some(instance) => owner.scope(discard(instance, held)).await,
                     None => {}
                 }
+                HandlerEnd::Answered
             }
             Err(error) => {
                 self.note_failure(&error);
+                let end = if reply.is_sent() { HandlerEnd::FailedAfterResponse } else { HandlerEnd::Answered };
                 reply.send(Err(Failure::NoAnswer));
                 Box::pin(self.give_back(instance, error)).await;
+                end
             }
         }
     }
@@ -356,6 +383,25 @@ impl Instances {
         if computation.is_some() {
             self.shared.requests().clients.count_spinning();
         }
+    }
+
+    /// Reports a handler that is terminated because it still works long after its complete response.
+    pub(crate) fn note_later_timeout(&self) {
+        let max = self.serving.later_work_max();
+        let computation = self.shared.computation().read();
+        let cause = computation.map(|it| format!("; an instance {it}")).unwrap_or_default();
+        let why = format!(
+            "the handler was still running {max:?} after its response, and was terminated; the annotation \
+             `dhow.dev/handler-timeout` sets the limit{cause}"
+        );
+        self.note_fault(FaultReason::TimedOut, &why);
+        self.count_later_failure();
+    }
+
+    /// Counts work that failed after its response was complete. Its fault has been noted.
+    pub(crate) fn count_later_failure(&self) {
+        self.shared.requests().failed.fetch_add(1, Ordering::Relaxed);
+        self.shared.requests().clients.count_unfinished();
     }
 
     /// Gives back an instance that failed, after keeping what a debugger may want of it.

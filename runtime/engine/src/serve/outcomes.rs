@@ -1,4 +1,5 @@
-//! Gives each request to a handler its outcome in the record of clients, when the exchange ends.
+//! Gives each request to a handler its outcome in the record of clients, when the exchange ends, and tells
+//! a handler that is still running whether its response became complete.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use tokio::time::Instant;
 use wasmtime_wasi_http::{Error, WasiBody};
 
 use super::Caller;
+use super::clients::Delivery;
 use super::request_body::RequestBody;
 
 /// A connection whose requests are counted.
@@ -46,7 +48,11 @@ impl Exchange {
     }
 
     /// Takes the response. The outcome waits for the end of its body, unless the head decides it.
-    pub(super) fn respond(mut self, response: Response<WasiBody>) -> Response<CountedBody> {
+    pub(super) fn respond(
+        mut self,
+        response: Response<WasiBody>,
+        mut delivery: Option<Delivery>,
+    ) -> Response<CountedBody> {
         self.time = self.begun.elapsed();
         let status = response.status();
         let length = response.headers().get(header::CONTENT_LENGTH);
@@ -62,7 +68,10 @@ impl Exchange {
         } else if is_empty {
             self.end(Outcome::Complete);
         }
-        response.map(|body| CountedBody { body, missing, paused_since: None, exchange: self })
+        if let Some(delivery) = delivery.take_if(|_| is_empty) {
+            delivery.complete();
+        }
+        response.map(|body| CountedBody { body, missing, paused_since: None, exchange: self, delivery })
     }
 
     fn has_client_ended(&self) -> bool {
@@ -96,6 +105,7 @@ pub(super) struct CountedBody {
     /// The time from which its client has waited for those bytes.
     paused_since: Option<Instant>,
     exchange: Exchange,
+    delivery: Option<Delivery>,
 }
 
 impl CountedBody {
@@ -103,21 +113,36 @@ impl CountedBody {
     pub(super) fn uncounted(body: WasiBody) -> Self {
         let exchange =
             Exchange { caller: None, begun: Instant::now(), time: Duration::ZERO, is_head: false, has_upload: false };
-        Self { body, missing: None, paused_since: None, exchange }
+        Self { body, missing: None, paused_since: None, exchange, delivery: None }
+    }
+
+    /// Whether its handler has yet to learn what became of it.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.delivery.is_some()
     }
 
     fn finish(&mut self) {
         match self.missing {
-            Some(1..) => self.exchange.fail(Failure::Cut),
-            _ => self.exchange.end(Outcome::Complete),
+            Some(1..) => self.cut(),
+            _ => {
+                self.exchange.end(Outcome::Complete);
+                if let Some(delivery) = self.delivery.take() {
+                    delivery.complete();
+                }
+            }
         }
+    }
+
+    fn cut(&mut self) {
+        self.exchange.fail(Failure::Cut);
+        self.delivery = None;
     }
 }
 
 impl Drop for CountedBody {
     /// Hyper does not poll a body that says that it has ended.
     fn drop(&mut self) {
-        if self.exchange.caller.is_some() && self.body.is_end_stream() {
+        if (self.exchange.caller.is_some() || self.is_awaited()) && self.body.is_end_stream() {
             self.finish();
         } else if self.paused_since.is_some_and(|since| since.elapsed() >= STALL_MIN) {
             self.exchange.fail(Failure::Cut);
@@ -146,7 +171,7 @@ impl Body for CountedBody {
             }
             // Nothing follows trailers.
             Some(Ok(None)) | None => self.finish(),
-            Some(Err(_)) => self.exchange.fail(Failure::Cut),
+            Some(Err(_)) => self.cut(),
         }
         Poll::Ready(frame)
     }

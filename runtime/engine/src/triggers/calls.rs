@@ -19,8 +19,6 @@ use crate::io::output::Sink;
 use crate::serve::instance_slots::{InstanceSlot, Requester, SlotClaims};
 use crate::trap::{describe, should_dump_core, write_core_dump};
 
-/// How long a handler may run, as for an HTTP request. It is then terminated.
-const HANDLER_MAX: Duration = Duration::from_secs(600);
 /// Maximum logged length of an error that a handler returns.
 const ERROR_BYTES_MAX: usize = 4096;
 
@@ -31,6 +29,8 @@ pub(super) struct Calls {
     name: String,
     template: Template,
     claims: Arc<SlotClaims>,
+    /// How long a handler may run. It is then terminated.
+    time_max: Duration,
     /// The most memory that one instance has held: what the next one is expected to need.
     largest: AtomicU64,
     /// Only the first trap is dumped, because a handler may trap at every event.
@@ -44,6 +44,7 @@ impl Calls {
         (handler, name): (Handler, &str),
         (program, template): (&Program, &Template),
         claims: Arc<SlotClaims>,
+        time_max: Duration,
         sink: &Sink,
         shared: &Arc<Shared>,
     ) -> Arc<Self> {
@@ -53,6 +54,7 @@ impl Calls {
             program: program.clone(),
             template: template.clone(),
             claims,
+            time_max,
             largest: AtomicU64::new(0),
             has_dumped_core: AtomicBool::new(false),
             sink: sink.clone(),
@@ -82,7 +84,7 @@ impl Calls {
         let owner = memory.owner();
         let guest = self.template.guest(memory, Input::empty(), stdout, stderr);
         let mut store = new_store(handler.engine(), guest, &self.shared);
-        let outcome = timeout(HANDLER_MAX, owner.scope(handler.call(&mut store, event))).await;
+        let outcome = timeout(self.time_max, owner.scope(handler.call(&mut store, event))).await;
         let held = store.data().memory.held();
         self.largest.fetch_max(held.max(1), Ordering::Relaxed);
         match outcome {
@@ -100,7 +102,13 @@ impl Calls {
                     return write_core_dump(store, error, path.clone(), &self.sink).await;
                 }
             }
-            Err(_) => self.fail(FaultReason::TimedOut, &format!("the handler was terminated after {HANDLER_MAX:?}")),
+            Err(_) => {
+                let why = format!(
+                    "the handler was terminated after {:?}; the annotation `dhow.dev/handler-timeout` sets the limit",
+                    self.time_max
+                );
+                self.fail(FaultReason::TimedOut, &why);
+            }
         }
         discard(store, held).await;
     }

@@ -192,7 +192,8 @@ async fn guests_call_other_containers_by_grpc() {
 async fn a_guest_ends_soon_after_its_stream_and_all_after_their_connection() {
     let net = Net::new();
     let rig = Rig::with(|config| config.linger_max = Duration::from_millis(20));
-    let container = rig.start(&rig.load("http").await, spec(&[]), net.pod(2));
+    let http = HttpServing { later_work_max_ms: 20, ..HttpServing::default() };
+    let container = rig.start(&rig.load("http").await, ContainerSpec { http, ..spec(&[]) }, net.pod(2));
     container.running().await.unwrap();
     let callee = net.pod(3);
     let listener = callee.listen("0.0.0.0:7000".parse().unwrap(), 1).unwrap();

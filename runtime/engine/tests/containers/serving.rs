@@ -284,8 +284,8 @@ async fn a_request_that_nobody_waits_for_any_more_has_an_end() {
     let net = Net::of_clients();
     let rig = Rig::with(|config| config.linger_max = Duration::from_millis(20));
     let silent = serve(&load("tool").await, &["tool", "stall", "7000"], net.pod(3)).await;
-    let spec =
-        ContainerSpec { http: HttpServing { reuse: u32::MAX, concurrency: 4, ..HttpServing::default() }, ..spec(&[]) };
+    let http = HttpServing { reuse: u32::MAX, concurrency: 4, later_work_max_ms: 20, ..HttpServing::default() };
+    let spec = ContainerSpec { http, ..spec(&[]) };
     let container = rig.start(&rig.load("http3").await, spec, net.pod(2));
     container.running().await.unwrap();
     let leave = async || {

@@ -1,14 +1,14 @@
 //! Tests HTTP handlers under real traffic: clients that leave, memory that runs out, proxies, failed calls.
 
 use std::net::SocketAddr;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use dhow_engine::{Container, Io};
-use dhow_runtime_contract::{ContainerSpec, FaultReason, HttpServing, LogConfig};
+use dhow_runtime_contract::{ContainerSpec, FaultReason, HttpServing, LogConfig, SpinComponent};
 use dhow_switch::{Listener, Stream};
-use http_body_util::Empty;
+use http_body_util::{BodyExt, Empty};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -131,6 +131,67 @@ async fn a_handler_that_outlives_its_client_for_too_long_is_terminated_and_logge
         idle(&container).await;
         let clients = container.clients().read();
         assert_eq!((clients.outcomes.total(), clients.abandoned), (0, 1), "{program} {reuse}");
+        end(container).await;
+    }
+}
+
+#[tokio::test]
+async fn work_after_a_complete_response_outlives_its_client_and_delays_a_stop() {
+    let rig = Rig::with(|config| {
+        config.linger_max = Duration::from_millis(50);
+        config.dormant_after = Duration::from_millis(1);
+    });
+    for (program, reuse, concurrency) in MODES {
+        for way in ["http1", "http2", "local"] {
+            let net = Net::new();
+            let callee = callee(&net);
+            let allowed_outbound_hosts = vec!["http://self".to_owned(), format!("http://{CALLEE}")];
+            let spin = SpinComponent { routes: vec!["/...".to_owned()], allowed_outbound_hosts, ..Default::default() };
+            let spec = ContainerSpec { spin: (way == "local").then(|| Arc::new(spin)), ..serving(reuse, concurrency) };
+            let container = rig.start(&rig.load(program).await, spec, net.pod(2));
+            container.running().await.unwrap();
+            let path = format!("/later?{CALLEE}/");
+            if way == "http2" {
+                let stream = TokioIo::new(net.switch.dial_for_client(address()).await.unwrap());
+                let (mut sender, connection) =
+                    hyper::client::conn::http2::handshake(TokioExecutor::new(), stream).await.unwrap();
+                tokio::spawn(connection);
+                let request = http::Request::get(format!("http://test{path}")).body(Empty::<Bytes>::new());
+                sender.send_request(request.unwrap()).await.unwrap().collect().await.unwrap();
+            } else {
+                let path = if way == "local" { format!("/fetch?self.alt{path}") } else { path };
+                assert!(response(client(&net, &path).await).await.contains("hello\n"));
+            }
+            let first = called(&callee).await;
+            container.stop(Duration::from_secs(60));
+            // A handler whose client had given up would be terminated meanwhile.
+            let early = tokio::time::timeout(Duration::from_millis(250), container.wait()).await;
+            assert!(early.is_err(), "{program} {reuse} {way}: {}", output(&container));
+            release(first).await;
+            release(called(&callee).await).await;
+            assert_eq!(container.wait().await.code, 0, "{program} {reuse} {way}");
+            assert_eq!(output(&container), "", "{program} {reuse} {way}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn work_that_is_terminated_or_traps_after_its_response_counts_as_failed() {
+    let terminated = MODES.map(|mode| (mode, format!("/later?{CALLEE}/"), 50, FaultReason::TimedOut));
+    let trapped = (MODES[0], "/last".to_owned(), HttpServing::TIMEOUT_DEFAULT_MS, FaultReason::Trapped);
+    for ((program, reuse, concurrency), path, later_work_max_ms, reason) in terminated.into_iter().chain([trapped]) {
+        let net = Net::new();
+        let _silent = callee(&net);
+        let http = HttpServing { reuse, concurrency, later_work_max_ms, ..HttpServing::default() };
+        let container = start(&load(program).await, ContainerSpec { http, ..spec(&[]) }, net.pod(2));
+        container.running().await.unwrap();
+        // A connection that stays open does not extend the limit either.
+        let mut stream = net.switch.dial_for_client(address()).await.unwrap();
+        stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: test\r\n\r\n").as_bytes()).await.unwrap();
+        until(|| container.clients().read().outcomes.failed == 1).await;
+        assert_eq!(container.usage().http_failures, 1, "{program} {reuse} {path}");
+        assert_eq!(container.last_fault().unwrap().reason, reason, "{program} {reuse} {path}");
+        idle(&container).await;
         end(container).await;
     }
 }

@@ -56,6 +56,12 @@ impl wasip2::exports::http::incoming_handler::Guest for Handler {
                     std::hint::spin_loop();
                 }
             }
+            // Responds, and then calls `query` twice.
+            "/later" => {
+                respond(out, "hello\n");
+                fetch(query);
+                fetch(query);
+            }
             "/hog" => {
                 let bytes = vec![1_u8; query.parse::<usize>().expect("a number") << 20];
                 respond(out, &bytes.len().to_string());

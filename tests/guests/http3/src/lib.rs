@@ -35,6 +35,15 @@ impl wasip3::exports::http::handler::Guest for Handler {
             }
             // Calls `query` twice, one after the other.
             "/twice" => Ok(respond(fetch(query).await + &fetch(query).await)),
+            // Responds, and calls `query` twice in a task of its own.
+            "/later" => {
+                let target = query.to_owned();
+                wit_bindgen::spawn_local(async move {
+                    fetch(&target).await;
+                    fetch(&target).await;
+                });
+                Ok(respond("hello\n".to_owned()))
+            }
             "/refuse" => Err(ErrorCode::HttpRequestDenied),
             "/upper" => Ok(respond(read_request(request).await.to_uppercase())),
             "/echo" => Ok(echo(request)),

@@ -72,7 +72,7 @@ impl ContainerProblem {
                 let requests = if count == 1 { "request" } else { "requests" };
                 let last = &fault.message;
                 let message = format!(
-                    "Container {container} failed to respond to {count} {requests} in one minute, last error: {last}"
+                    "Container {container} failed to handle {count} {requests} in one minute, last error: {last}"
                 );
                 (count > 0).then_some(ConditionReason { reason: fault.reason.as_str(), message })
             }

@@ -151,7 +151,7 @@ fn the_first_request_without_an_answer_is_told_at_once_and_others_with_the_minut
     let mut sim = running();
     let written = sim.statuses.len();
     sim.strain(unanswered(1, FaultReason::Trapped));
-    let first = "Container c failed to respond to 1 request in one minute, last error: it broke";
+    let first = "Container c failed to handle 1 request in one minute, last error: it broke";
     assert_eq!(sim.told(FAILING).unwrap(), format!("True Trapped {first}"));
     assert_eq!(sim.told(CONDITION).unwrap(), "False - -");
     assert_eq!(sim.events.last().unwrap(), &format!("RequestsFailing: {first}"));
@@ -162,7 +162,7 @@ fn the_first_request_without_an_answer_is_told_at_once_and_others_with_the_minut
     }
     assert_eq!(sim.statuses.len(), written + 1);
     sim.pass(LOOK_MS);
-    let message = "Container c failed to respond to 111 requests in one minute, last error: it broke";
+    let message = "Container c failed to handle 111 requests in one minute, last error: it broke";
     assert_eq!(sim.told(FAILING).unwrap(), format!("True OOMKilled {message}"));
     assert_eq!((sim.statuses.len(), sim.events.len()), (written + 2, told));
 }
