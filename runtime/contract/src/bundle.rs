@@ -57,8 +57,17 @@ pub struct Dependency<'a> {
     pub wasm: &'a [u8],
 }
 
-/// Bundles a Spin component with its dependencies.
-pub fn with_dependencies(component: &[u8], dependencies: &[Dependency<'_>]) -> Vec<u8> {
+/// An entry in `dependencies.middleware` of a Spin trigger.
+#[derive(Clone, Debug)]
+pub struct Middleware<'a> {
+    /// Its access to the host.
+    pub inherits: Inherits,
+    /// Its module or component.
+    pub wasm: &'a [u8],
+}
+
+/// Bundles a Spin component with its dependencies, and with middleware of which the first receives the requests.
+pub fn with_dependencies(component: &[u8], dependencies: &[Dependency<'_>], middleware: &[Middleware<'_>]) -> Vec<u8> {
     let (mut parts, mut links) = (Vec::new(), Vec::new());
     for Dependency { name, export, inherits, wasm } in dependencies {
         links.push(Link { imports: (*name).to_owned(), part: parts.len(), export: export.map(str::to_owned) });
@@ -66,6 +75,11 @@ pub fn with_dependencies(component: &[u8], dependencies: &[Dependency<'_>]) -> V
         parts.push((Part { label, links: Vec::new(), inherits: inherits.clone() }, *wasm));
     }
     parts.push((Part { label: "the component".to_owned(), links, inherits: Inherits::All }, component));
+    for (index, Middleware { inherits, wasm }) in middleware.iter().enumerate().rev() {
+        let next = Link { imports: "wasi:http/handler".to_owned(), part: parts.len() - 1, export: None };
+        let label = format!("middleware {}", index + 1);
+        parts.push((Part { label, links: vec![next], inherits: inherits.clone() }, *wasm));
+    }
     encode(&parts)
 }
 

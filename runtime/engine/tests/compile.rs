@@ -62,6 +62,7 @@ fn main() -> ExitCode {
         tiers::a_handler_that_was_replaced_is_not_optimized(),
         tiers::a_later_start_retries_an_optimization_that_the_node_failed(),
         versions::the_code_for_released_agents_does_not_change(),
+        versions::wide_arithmetic_is_compiled_for_all_but_the_first_format(),
         versions::code_for_another_version_stays_until_the_update_ends("here"),
         versions::code_for_another_version_stays_until_the_update_ends("remote"),
         versions::prepared_code_is_loaded_without_a_compiler(),

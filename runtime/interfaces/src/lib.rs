@@ -12,7 +12,7 @@
 //! | 2 | `services` | databases, brokers, variables and secrets |
 //! | 3 | `drafts` | `wasi:keyvalue`, `wasi:blobstore` and the other drafts |
 //! | 4 | `handlers`, `optional` | the tables of exports and imports |
-//! | 5 | `stubs` | imports that trap when they are called |
+//! | 5 | `stubs` | the imports of one program: labels, and functions that trap |
 //!
 //! Invariants:
 //! * Connections use the Pod's network, so Service names and network policies apply.
@@ -43,7 +43,8 @@ mod stubs;
 pub use events::{Event, Outage, Source};
 pub use handlers::{Handler, Handlers, Triggered, event_export, open_mqtt_sources, open_sources};
 pub use optional::{
-    add_p1_to_linker, add_to_linker, is_known_import, is_p1_extension, optional_interfaces, required_wasi,
+    add_p1_to_linker, add_to_linker, depends_on_label, is_known_import, is_p1_extension, optional_interfaces,
+    required_wasi,
 };
 pub use origins::origin_of;
 pub use services::mqtt::trigger::SavedSession;

@@ -3,7 +3,7 @@
 use dhow_host::{Guest, Wasi, is_compatible};
 use wasmtime::component::Linker;
 
-use crate::row::Row;
+use crate::row::{LabeledRow, Row};
 
 const ROWS: &[&[Row]] = &[
     crate::services::spin_http::ROWS,
@@ -39,6 +39,17 @@ const ROWS: &[&[Row]] = &[
     crate::services::sqlite::ROWS,
 ];
 
+const LABELED_ROWS: &[&[LabeledRow]] = &[
+    crate::drafts::keyvalue::LABELED_ROWS,
+    crate::drafts::blobstore::LABELED_ROWS,
+    #[cfg(feature = "services")]
+    crate::services::messaging::LABELED_ROWS,
+    #[cfg(feature = "services")]
+    crate::services::postgres::LABELED_ROWS,
+    #[cfg(feature = "services")]
+    crate::services::secrets::LABELED_ROWS,
+];
+
 fn rows() -> impl Iterator<Item = &'static Row> {
     ROWS.iter().copied().flatten()
 }
@@ -52,6 +63,16 @@ pub fn optional_interfaces() -> impl Iterator<Item = &'static str> {
 fn find(import: &str) -> Option<&'static Row> {
     let exact = rows().find(|row| row.names.contains(&import));
     exact.or_else(|| rows().find(|row| row.names.iter().any(|name| is_compatible(name, import))))
+}
+
+/// The row that serves an interface under a label.
+pub(crate) fn find_labeled(interface: &str) -> Option<&'static LabeledRow> {
+    LABELED_ROWS.iter().copied().flatten().find(|row| row.name == interface || is_compatible(row.name, interface))
+}
+
+/// Whether a label selects what this interface refers to. Other interfaces are the same under any label.
+pub fn depends_on_label(interface: &str) -> bool {
+    find_labeled(interface).is_some()
 }
 
 /// Links all imports of this WASI version, including those of `dhow-host`.

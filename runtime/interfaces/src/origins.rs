@@ -60,6 +60,10 @@ const LINKED_BY_SPIN: &[&str] = &[
     "wasi:otel/tracing@0.2.0-rc.2",
 ];
 
+/// The packages of WASI's releases. A release candidate of any other package has no release to rebuild for.
+const RELEASED_WASI: &[&str] =
+    &["wasi:cli/", "wasi:clocks/", "wasi:filesystem/", "wasi:http/", "wasi:io/", "wasi:random/", "wasi:sockets/"];
+
 /// Origins by the start of an import's name; the first match counts. The imports of a module are `module.function`.
 const ORIGINS: &[(&[&str], &str)] = &[
     (
@@ -69,14 +73,27 @@ const ORIGINS: &[(&[&str], &str)] = &[
     (&["gojs.", "go."], "from Go's `js` target, which needs a JavaScript host; build with `GOOS=wasip1 GOARCH=wasm`"),
     (
         &["env.emscripten_", "env._emscripten_", "env.__syscall_", "env.invoke_", "env._embind_", "env._emval_"],
-        "from Emscripten, which needs its JavaScript runtime; build with wasi-sdk, or link with `-sSTANDALONE_WASM`",
+        "from Emscripten, which needs its JavaScript runtime; build with wasi-sdk",
     ),
     (
-        &["env.abort", "env.seed", "env.trace"],
-        "probably from AssemblyScript's JavaScript bindings; build with `@assemblyscript/wasi-shim`",
+        &[
+            "env.abort",
+            "env.seed",
+            "env.trace",
+            "env.console.",
+            "env.Date.",
+            "env.Math.",
+            "env.performance.",
+            "env.crypto.",
+        ],
+        "probably from AssemblyScript's JavaScript bindings; build with the `asconfig.json` of `@assemblyscript/wasi-shim`",
     ),
     (&["wasix_32v1.", "wasix_64v1."], "from WASIX, which only Wasmer provides; build for `wasm32-wasip2`"),
     (&["wasi.thread-spawn"], "from wasi-threads; build without threads, and run more replicas instead"),
+    (
+        &["env.memory"],
+        "the module expects its memory from the host; build without threads and without `--import-memory`",
+    ),
     (&["wasi_unstable."], "from WASI preview 0; rebuild with a current toolchain for `wasm32-wasip1`"),
     (
         &["wasi_snapshot_preview1.sock_"],
@@ -101,7 +118,8 @@ const ORIGINS: &[(&[&str], &str)] = &[
     (&["wasi:sql/"], "from the WASI proposal for SQL; use `spin:sqlite`, `spin:postgres` or `spin:mysql` instead"),
     (
         &["wasi:http/handler@0.3.", "wasi:http/incoming-handler@0.2."],
-        "the next handler of an HTTP middleware; add a container that exports it to the Pod, or compose the two",
+        "the next handler of an HTTP middleware; add a container that exports it to the Pod, with a different \
+         `containerPort`, or list the middleware in `dependencies.middleware` of a Spin trigger",
     ),
     (&["wasi:"], "from a WASI proposal or version that Dhow lacks; use one from Dhow's table of interfaces"),
     (
@@ -128,9 +146,9 @@ pub fn origin_of(import: &str) -> Option<String> {
         let why = "this build of Dhow lacks the Cargo feature `services`, as the slim agent does; use another node";
         return Some(why.to_owned());
     }
-    let origin = if import.starts_with("wasi:") && import.contains("@0.2.0-rc-2023") {
+    let origin = if matches(RELEASED_WASI) && import.contains("@0.2.0-rc-2023") {
         "from a release candidate of WASI 0.2, as in Spin 2.0 and 2.1; rebuild with a current SDK"
-    } else if import.starts_with("wasi:") && import.contains("@0.3.0-rc") {
+    } else if matches(RELEASED_WASI) && import.contains("@0.3.0-rc") {
         "from a release candidate of WASI 0.3 that Dhow lacks; rebuild with a toolchain for 0.3.0"
     } else {
         ORIGINS.iter().find(|(prefixes, _)| matches(prefixes))?.1
@@ -153,7 +171,8 @@ mod tests {
             ("wasi:nn/graph@0.2.0-rc-2024-10-28", "machine learning"),
             ("wasi:io/poll@0.2.0-rc-2023-10-18", "Spin 2.0"),
             ("wasi:http/types@0.3.0-rc-2025-09-16", "release candidate of WASI 0.3"),
-            ("wasi:crypto/hash@0.1.0", "a WASI proposal"),
+            ("wasi:webgpu/webgpu@0.3.0-rc.2", "no access to a GPU"),
+            ("wasi:crypto/hash@0.3.0-rc.1", "a WASI proposal"),
             ("spin:graph/graph@9.0.0", "of Spin"),
             ("wasmcloud:bus/lattice@1.0.0", "from wasmCloud"),
         ] {

@@ -67,9 +67,14 @@ pub(crate) struct Stores {
     mounts: BTreeMap<PathBuf, StoreLocation>,
     own: Option<PathBuf>,
     account: Arc<FileAccount>,
-    /// The directories of open stores, by kind and name.
-    open: Mutex<BTreeMap<(&'static str, String), Weak<Dir>>>,
+    /// The label whose volume takes the place of `default`.
+    label: Option<String>,
+    /// The directories of the container's open stores.
+    open: Arc<Mutex<BTreeMap<OpenStore, Weak<Dir>>>>,
 }
+
+/// The label, kind and name of a store.
+type OpenStore = (Option<String>, &'static str, String);
 
 /// The location of one store.
 #[derive(Clone, Debug)]
@@ -108,7 +113,24 @@ impl Stores {
                 volumes.entry(volume.clone()).or_insert(location);
             }
         }
-        Self { volumes, mounts: by_path, own, account, open: Mutex::default() }
+        Self { volumes, mounts: by_path, own, account, label: None, open: Arc::default() }
+    }
+
+    /// The stores in the volume that is named after a label, if the container mounts one.
+    fn of_label(&self, label: &str) -> Option<Arc<Self>> {
+        Some(Arc::new(Self {
+            volumes: BTreeMap::from([(DEFAULT.to_owned(), self.volume(label)?)]),
+            mounts: BTreeMap::new(),
+            own: self.own.clone(),
+            account: self.account.clone(),
+            label: Some(label.to_owned()),
+            open: self.open.clone(),
+        }))
+    }
+
+    /// Whether the store of this name has a volume other than `default`.
+    pub(crate) fn is_mounted(&self, name: &str) -> bool {
+        self.label.is_some() || self.volumes.contains_key(name)
     }
 
     /// The volume that the container mounts under this name.
@@ -149,9 +171,10 @@ impl Stores {
 
     fn open_once(
         &self,
-        key: (&'static str, String),
+        (kind, name): (&'static str, String),
         find: impl FnOnce() -> io::Result<Option<Dir>>,
     ) -> io::Result<Option<Arc<Dir>>> {
+        let key = (self.label.clone(), kind, name);
         if let Some(dir) = self.open.lock().get(&key).and_then(Weak::upgrade) {
             return Ok(Some(dir));
         }

@@ -9,7 +9,7 @@ use dhow_host::Guest;
 use wasmtime::component::types::ComponentItem;
 use wasmtime::component::{Component, InstancePre, Linker, LinkerInstance, ResourceType, Val};
 
-use crate::optional::is_known_import;
+use crate::optional::{find_labeled, is_known_import};
 use crate::origins::{is_linked_by_spin, origin_of};
 
 /// The namespace of interfaces that are denied to a dependency.
@@ -64,18 +64,21 @@ pub fn is_stubbed_import(import: &str) -> bool {
     import.starts_with(DENIED) || (!is_known_import(import) && is_linked_by_spin(import))
 }
 
-/// Resolves the imports of a component, with stubs where they apply.
+/// Resolves the imports of a component, with labels and stubs where they apply.
 pub fn instantiate_pre(linker: &Linker<Guest>, component: &Component) -> wasmtime::Result<InstancePre<Guest>> {
     let (ty, engine) = (component.component_type(), linker.engine());
     let for_candidate = dhow_host::linker_for_candidate(linker, ty.imports(engine).map(|(name, _)| name))?;
     let linker = for_candidate.as_ref().unwrap_or(linker);
-    if !ty.imports(engine).any(|(name, _)| is_stubbed_import(name)) {
+    if !ty.imports(engine).any(|(name, item)| is_stubbed_import(name) || item.implements.is_some()) {
         return linker.instantiate_pre(component);
     }
     let mut linker = linker.clone();
     // A resource that an earlier import has introduced must not be defined again.
     let mut resources = Vec::new();
     for (import, item) in ty.imports(engine) {
+        if let Some(row) = item.implements.and_then(find_labeled) {
+            (row.link)(&mut linker.instance(import)?, Some(import.into()))?;
+        }
         let ComponentItem::ComponentInstance(interface) = item.ty else { continue };
         let mut stubs = is_stubbed_import(import).then(|| linker.instance(import)).transpose()?;
         for (name, item) in interface.exports(engine) {

@@ -12,6 +12,8 @@ use crate::compile::type_imports::nests_deeper;
 const IMPORTS_MAX: usize = 10_000;
 /// The names of all imports together. A module can state a long module name once and use it for every import.
 const IMPORT_NAMES_BYTES_MAX: usize = 1 << 20;
+/// Imports with a label. The node links an interface once more for each.
+const LABELS_MAX: usize = 256;
 /// The limit of browsers.
 const EXPORTS_MAX: usize = 100_000;
 /// One outermost type section of a component. All of WASI takes about 20 KiB.
@@ -22,6 +24,7 @@ const DEPTH_MAX: usize = 100;
 /// Refuses a program that exceeds a limit. Damaged parts are left to whatever reads them next.
 pub(crate) fn check(wasm: &[u8]) -> Result<(), LoadError> {
     let (mut imports, mut names_bytes, mut exports, mut types_bytes, mut depth) = (0, 0, 0_usize, 0, 0_usize);
+    let mut labels = 0;
     for payload in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
         if let Payload::ComponentTypeSection(section) = &payload
             && nests_deeper(wasm.get(section.range()).unwrap_or_default(), DEPTH_MAX).unwrap_or(false)
@@ -41,7 +44,10 @@ pub(crate) fn check(wasm: &[u8]) -> Result<(), LoadError> {
                 all.for_each(|one| import(one.module.len() + one.name.len()));
             }
             Payload::ComponentImportSection(section) => {
-                section.into_iter().map_while(Result::ok).for_each(|one| import(one.name.name.len()));
+                for one in section.into_iter().map_while(Result::ok) {
+                    import(one.name.name.len() + one.name.implements.map_or(0, str::len));
+                    labels += usize::from(one.name.implements.is_some());
+                }
             }
             Payload::ExportSection(section) => exports = exports.saturating_add(section.count() as usize),
             Payload::ComponentExportSection(section) => exports = exports.saturating_add(section.count() as usize),
@@ -51,6 +57,7 @@ pub(crate) fn check(wasm: &[u8]) -> Result<(), LoadError> {
         for (found, max, what) in [
             (imports, IMPORTS_MAX, "imports"),
             (names_bytes, IMPORT_NAMES_BYTES_MAX, "bytes in the names of its imports"),
+            (labels, LABELS_MAX, "labeled imports"),
             (exports, EXPORTS_MAX, "exports"),
             (types_bytes, TYPE_SECTION_BYTES_MAX, "bytes in a section of component types"),
             (depth, DEPTH_MAX, "levels of nested components"),

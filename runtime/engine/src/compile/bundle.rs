@@ -54,22 +54,35 @@ pub(crate) fn read(wasm: &[u8]) -> Result<Option<Vec<Member<'_>>>, LoadError> {
 
 /// The imports and exports that the members have after composition.
 pub(crate) fn outside(members: &[Member<'_>]) -> ImportsExports {
-    let (mut imports, mut with_definitions) = (BTreeSet::new(), BTreeSet::new());
+    let mut imports = BTreeSet::new();
+    let mut with_definitions = BTreeSet::new();
     for Member { outside, providers, .. } in members {
-        let from_host = outside.imports.iter().filter(|import| !providers.contains_key(*import));
-        imports.extend(from_host.clone().cloned());
-        with_definitions.extend(from_host.filter(|import| !outside.only_types.contains(*import)).cloned());
+        for import in outside.imports.iter().filter(|import| !providers.contains_key(*import)) {
+            let interface = outside.interface_of(import).to_owned();
+            with_definitions.extend((!outside.only_types.contains(import)).then(|| interface.clone()));
+            imports.insert(interface);
+        }
     }
     let exports = members.last().map(|program| program.outside.exports.clone()).unwrap_or_default();
-    ImportsExports { encoding: Encoding::Component, only_types: &imports - &with_definitions, imports, exports }
+    let only_types = &imports - &with_definitions;
+    ImportsExports { encoding: Encoding::Component, only_types, imports, exports, labels: BTreeMap::new() }
 }
 
 pub(crate) fn unlinkable(why: impl std::fmt::Display) -> LoadError {
     LoadError::Compile { detail: format!("its components cannot be linked: {why}") }
 }
 
-/// The export that satisfies an import: the one with the same name, or else one of a compatible version.
-pub(crate) fn export_for<'a>(import: &str, provider: &'a ImportsExports) -> Option<&'a String> {
+/// The export that satisfies an import. For a label that the provider does not export, it is the label's interface.
+pub(crate) fn export_for<'a>(
+    import: &str,
+    importer: &ImportsExports,
+    provider: &'a ImportsExports,
+) -> Option<&'a String> {
+    export_named(import, provider).or_else(|| export_named(importer.labels.get(import)?, provider))
+}
+
+/// The export with this name, or else one of a compatible version.
+fn export_named<'a>(import: &str, provider: &'a ImportsExports) -> Option<&'a String> {
     provider.exports.get(import).or_else(|| {
         let (interface, _) = import.split_once('@')?;
         // `A` follows `@` in ASCII.
@@ -92,7 +105,7 @@ fn resolve(
         let label = &provider.part.label;
         let mut matched = outside.imports.iter().filter(|import| matches(imports, import)).peekable();
         if matched.peek().is_none() {
-            return Err(format!("{label} matches no import of {}", part.label));
+            return Err(format!("{} does not import `{imports}`, for which {label} is listed", part.label));
         }
         for import in matched {
             count += 1;
@@ -100,7 +113,7 @@ fn resolve(
                 return Err(format!("the links of {} match more than {MATCHES_MAX} imports", part.label));
             }
             let wanted = export.as_ref().unwrap_or(import);
-            let export = match export_for(wanted, &provider.outside) {
+            let export = match export_for(wanted, outside, &provider.outside) {
                 Some(export) => export,
                 None if outside.only_types.contains(import) => continue,
                 None => return Err(format!("{label} does not export `{wanted}`")),

@@ -6,9 +6,10 @@
 mod imports;
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 
-use dhow_interfaces::denied_name;
-use dhow_runtime_contract::bundle::Inherits;
+use dhow_interfaces::{denied_name, depends_on_label};
+use dhow_runtime_contract::bundle::{Inherits, Part};
 use wasm_encoder::{ComponentBuilder, ComponentExportKind};
 use wasmparser::component_types::ComponentEntityType;
 use wasmparser::types::Types;
@@ -17,8 +18,8 @@ use wasmparser::{Encoding, Validator, WasmFeatures};
 use crate::compile::adapt::adapt;
 use crate::compile::bundle::{Member, unlinkable};
 use crate::compile::candidates::names_in_order;
-use crate::compile::program::LoadError;
-use imports::Imports;
+use crate::compile::program::{ImportsExports, LoadError};
+use imports::{HostImport, Imports};
 
 /// A member as a validated component.
 struct Component<'a> {
@@ -28,6 +29,17 @@ struct Component<'a> {
     /// In the order of their declaration.
     imports: Vec<(String, ComponentEntityType)>,
     exports: Vec<(String, ComponentEntityType)>,
+}
+
+/// Makes a component import interfaces under their own names where their labels select nothing. The linker finds an
+/// import only by its name.
+pub(crate) fn resolve_labels(wasm: Vec<u8>) -> Result<Vec<u8>, LoadError> {
+    let outside = ImportsExports::read_one(&wasm)?;
+    if outside.labels.values().all(|interface| depends_on_label(interface)) {
+        return Ok(wasm);
+    }
+    let part = Part { label: "the component".to_owned(), links: Vec::new(), inherits: Inherits::All };
+    compose(&[Member { part, wasm: &wasm, outside, providers: BTreeMap::new() }])
 }
 
 pub(crate) fn compose(members: &[Member<'_>]) -> Result<Vec<u8>, LoadError> {
@@ -44,7 +56,7 @@ pub(crate) fn compose(members: &[Member<'_>]) -> Result<Vec<u8>, LoadError> {
             let index = match (component.member.providers.get(name), ty) {
                 (Some((provider, export)), _) => builder.alias_export(instances[*provider], export, kind),
                 (None, ComponentEntityType::Instance(_)) => {
-                    let index = imports.index_of(&mut builder, &component.host_name(name));
+                    let index = imports.index_of(&mut builder, &component.host_import(name));
                     index.map_err(|why| in_member(component.member, why))?
                 }
                 (None, _) => {
@@ -84,12 +96,17 @@ impl<'a> Component<'a> {
     }
 
     /// The import of the composition that satisfies one of this component's.
-    fn host_name(&self, import: &str) -> String {
-        match &self.member.part.inherits {
-            Inherits::All => None,
-            Inherits::Only(inherited) => denied_name(import, inherited),
+    fn host_import(&self, import: &str) -> HostImport {
+        let interface = self.member.outside.interface_of(import);
+        if let Inherits::Only(inherited) = &self.member.part.inherits
+            && let Some(denied) = denied_name(interface, inherited)
+        {
+            return HostImport::plain(&denied);
         }
-        .unwrap_or_else(|| import.to_owned())
+        if interface != import && depends_on_label(interface) {
+            return HostImport { name: import.to_owned(), implements: Some(interface.to_owned()) };
+        }
+        HostImport::plain(interface)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Describes a program without running it: imports, exports, producers, and what its Pod must provide.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use dhow_runtime_contract::EntryPoint;
 use dhow_types::ColdSort as _;
 use serde::Serialize;
@@ -24,6 +26,9 @@ pub struct Description {
     pub entry: Option<EntryPoint>,
     /// What it imports on its outermost level, sorted.
     pub imports: Vec<String>,
+    /// The labels under which it imports interfaces, each with its interface.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub labels: BTreeMap<String, String>,
     /// Those imports that no node offers.
     pub missing: Vec<String>,
     /// Those that a device or another container of the Pod may provide.
@@ -45,11 +50,13 @@ pub fn describe(wasm: &[u8]) -> Result<Description, LoadError> {
     let outside = ImportsExports::read_program(wasm)?;
     let component = outside.encoding == Encoding::Component;
     let (of_devices, missing) = program::missing(&outside).into_iter().partition(|import| may_be_of_a_device(import));
+    let imports: BTreeSet<&str> = outside.imports.iter().map(|import| outside.interface_of(import)).collect();
     let mut description = Description {
         kind: if component { "component" } else { "module" },
         size: wasm.len() as u64,
         entry: program::entry_of(&outside),
-        imports: outside.imports.iter().cloned().collect(),
+        imports: imports.into_iter().map(str::to_owned).collect(),
+        labels: outside.labels.clone(),
         missing,
         of_devices,
         exports: outside.exports.iter().cloned().collect(),

@@ -55,6 +55,9 @@ const HOST_STACK_BYTES: usize = 1536 << 10;
 /// Maps and labeled imports. Agents before 0.6 load no code that was compiled with these.
 pub(crate) const OF_WASI_0_3_1: WasmFeatures = WasmFeatures::CM_MAP.union(WasmFeatures::CM_IMPLEMENTS);
 
+/// Wasmtime enables it by default since version 49. Agents before 0.7 load no code that was compiled with it.
+pub(crate) const WIDE_ARITHMETIC: WasmFeatures = WasmFeatures::WIDE_ARITHMETIC;
+
 /// What decides which engine a program is compiled for and runs on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct EngineFamily {
@@ -197,11 +200,11 @@ pub(crate) fn settings(wasi: Wasi, target: &Target) -> wasmtime::Result<wasmtime
     if target.processor == Processor::HostQuick {
         config.strategy(wasmtime::Strategy::Winch);
     }
-    config.wasm_features(OF_WASI_0_3_1, true);
+    config.wasm_features(OF_WASI_0_3_1 | WIDE_ARITHMETIC, true);
     if target.format == CodeFormat::First {
         // Those agents were built without the runtime functions that these features call.
         let missing = WasmFeatures::GC | WasmFeatures::GC_TYPES | WasmFeatures::EXCEPTIONS | WasmFeatures::THREADS;
-        config.wasm_features(missing, false);
+        config.wasm_features(missing | WIDE_ARITHMETIC, false);
     }
     if target.reservation == Reservation::Small {
         // Garbage-collected heaps follow these settings.

@@ -51,7 +51,8 @@ pub fn link_in_pod(own: PodComponent<'_>, others: &[PodComponent<'_>]) -> Result
     components.extend(others.iter().filter_map(|other| Some((*other, ImportsExports::read_one(other.wasm).ok()?))));
     let own = &components[0].1;
     if program::entry_of(own).is_none() {
-        let imports_own = |other| program::missing(other).iter().any(|import| export_for(import, own).is_some());
+        let imports_own =
+            |other| program::missing_imports(other).any(|import| export_for(import, other, own).is_some());
         let is_imported = components[1..].iter().any(|(_, other)| imports_own(other));
         return Ok(is_imported.then_some(PodProgram::Library(IDLE)));
     }
@@ -84,11 +85,20 @@ impl Linking<'_> {
         self.path.push(component);
         let (PodComponent { wasm, .. }, outside) = &components[component];
         let mut links = Vec::new();
-        for import in program::missing(outside) {
-            let exports = |index: &usize| *index != component && export_for(&import, &components[*index].1).is_some();
-            match (0..components.len()).filter(exports).collect::<Vec<_>>()[..] {
+        for import in program::missing_imports(outside) {
+            let exports =
+                |index: &usize| *index != component && export_for(import, outside, &components[*index].1).is_some();
+            let mut providers: Vec<usize> = (0..components.len()).filter(exports).collect();
+            let has_label = |index: &usize| {
+                let (provider, its_outside) = &components[*index];
+                provider.container == import || its_outside.exports.contains(import)
+            };
+            if outside.labels.contains_key(import) && providers.iter().any(has_label) {
+                providers.retain(has_label);
+            }
+            match providers[..] {
                 [] => {}
-                [provider] => links.push(Link { part: self.add(provider)?, imports: import, export: None }),
+                [provider] => links.push(Link { part: self.add(provider)?, imports: import.clone(), export: None }),
                 [first, second, ..] => {
                     let [importer, first, second] = [component, first, second].map(|index| name(&index));
                     return Err(format!(
@@ -113,7 +123,11 @@ mod tests {
     /// Links the first of these containers, each given as its name, imports and exports.
     fn link(containers: &[(&str, &[&str], &[&str])]) -> String {
         let wasm = |(_, imports, exports): &(&str, &[&str], &[&str])| {
-            let imports: String = imports.iter().map(|name| format!("(import \"{name}\" (instance))")).collect();
+            let import = |name: &&str| match name.split_once(": ") {
+                Some((label, interface)) => format!(r#"(import "{label}" (implements "{interface}") (instance))"#),
+                None => format!(r#"(import "{name}" (instance))"#),
+            };
+            let imports: String = imports.iter().map(import).collect();
             let exports: String = exports.iter().map(|name| format!("(export \"{name}\" (instance $i))")).collect();
             wat::parse_str(format!("(component {imports} (instance $i) {exports})")).unwrap()
         };
@@ -141,6 +155,8 @@ mod tests {
             (&[main, ("a", &[], &["x:y/a@2.0.0"])], "alone"),
             (&[("main", &["wasi:cli/exit@0.2.0"], &[RUN]), ("a", &[], &["wasi:cli/exit@0.2.0"])], "alone"),
             (&[("a", &[b], &[a]), main], "library"),
+            (&[("main", &["one: x:y/a@1.0.0"], &[RUN]), ("a", &[], &[a])], "`a`, `main`"),
+            (&[("main", &["one: x:y/a@1.0.0"], &[RUN]), ("a", &[], &[a]), ("one", &[], &[a])], "`one`, `main`"),
             (&[("unused", &[], &["x:y/c@1.0.0"]), main], "alone"),
             (&[main, ("a", &[], &[a]), ("b", &[], &[a])], "which both `a` and `b` export; remove one"),
             (&[main, ("a", &[b], &[a]), ("b", &[a], &[b])], "in a cycle: `a` -> `b` -> `a`"),

@@ -1,6 +1,6 @@
 //! Loads a program: reads its kind and entry point from the file, and reports why it cannot run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -22,7 +22,7 @@ use crate::compile::dedicated_pool::DedicatedPool;
 use crate::compile::linkers::EngineFamily;
 use crate::compile::target::Code;
 use crate::compile::type_imports::TypeImports;
-use crate::compile::{bounds, bundle, interfaces};
+use crate::compile::{bounds, bundle, features, interfaces};
 use crate::serve::handler::ProxyPre;
 
 /// The module that preview 1 functions are imported from.
@@ -337,9 +337,9 @@ pub fn explain_imports(names: &[String]) -> Vec<String> {
             _ if is_mangled => "the module lacks its `component-type` section; build it without stripping custom sections",
             Some(ref origin) => origin,
             None if name.contains(':') => {
-                "not an interface of Dhow; add a container that exports it to the Pod, or run it on a device that provides it"
+                "not an interface of Dhow; add a container that exports it to the Pod, or a dependency to `spin.toml`, or run it on a device that provides it"
             }
-            None => "from the program's own host, or an undefined symbol; link a definition into the program. If it is the label of an interface, import that interface by its own name",
+            None => "from the program's own host, or an undefined symbol; link a definition into the program. If a module imports an interface under this label, make it a component",
         }
         .to_owned();
         match origins.iter_mut().find(|(known, _)| *known == origin) {
@@ -390,17 +390,24 @@ fn is_preview1_command(outside: &ImportsExports) -> bool {
     outside.family().is_none() && !outside.imports.iter().any(|name| name.contains(':') || !name.contains('.'))
 }
 
-/// The imports that no node offers, sorted.
+/// The interfaces and functions that no node offers, sorted.
 pub(crate) fn missing(outside: &ImportsExports) -> Vec<String> {
+    let interfaces: BTreeSet<&str> = missing_imports(outside).map(|import| outside.interface_of(import)).collect();
+    interfaces.into_iter().map(str::to_owned).collect()
+}
+
+/// The names or labels of the imports that no node offers, sorted.
+pub(crate) fn missing_imports(outside: &ImportsExports) -> impl Iterator<Item = &String> {
     let is_command = is_preview1_command(outside);
-    let known = |name: &str| {
+    let known = move |import: &str| {
+        let name = outside.interface_of(import);
         is_known_import(name)
             || is_stubbed_import(name)
-            || outside.only_types.contains(name)
+            || outside.only_types.contains(import)
             || preview1_functions().contains(name)
             || (is_command && is_p1_extension(name))
     };
-    outside.imports.iter().filter(|name| !known(name)).cloned().collect()
+    outside.imports.iter().filter(move |import| !known(import))
 }
 
 fn family_of(outside: &ImportsExports) -> Option<EngineFamily> {
@@ -444,14 +451,6 @@ pub(crate) fn non_wasm_reason(wasm: &[u8]) -> Option<String> {
     })
 }
 
-fn damaged(error: &wasmparser::BinaryReaderError, len: usize) -> String {
-    if error.message().starts_with("unexpected end") {
-        format!("the file is truncated after {len} bytes; build or push it again")
-    } else {
-        format!("{error}")
-    }
-}
-
 /// The top-level import and export names of a module or component. Imports of a module are `module.name`, or
 /// the interfaces that it has as a component.
 pub(crate) struct ImportsExports {
@@ -460,9 +459,16 @@ pub(crate) struct ImportsExports {
     pub(crate) exports: BTreeSet<String>,
     /// The imports that consist only of types, and so need no provider.
     pub(crate) only_types: BTreeSet<String>,
+    /// The interface of each import that is a label.
+    pub(crate) labels: BTreeMap<String, String>,
 }
 
 impl ImportsExports {
+    /// The interface of a label, or else the import itself.
+    pub(crate) fn interface_of<'a>(&'a self, import: &'a str) -> &'a str {
+        self.labels.get(import).map_or(import, String::as_str)
+    }
+
     /// How a component is entered, and what it must be linked with: WASI 0.3 as soon as anything of it is mentioned. One
     /// that can be entered in several ways is an HTTP program before a command, and of 0.3 before 0.2.
     pub(crate) fn family(&self) -> Option<EngineFamily> {
@@ -489,7 +495,7 @@ impl ImportsExports {
     }
 
     fn imported_wasi(&self) -> Wasi {
-        self.imports.iter().filter_map(|name| required_wasi(name)).max().unwrap_or(Wasi::P2)
+        self.imports.iter().filter_map(|name| required_wasi(self.interface_of(name))).max().unwrap_or(Wasi::P2)
     }
 
     /// Reads a file that may be anything.
@@ -503,12 +509,12 @@ impl ImportsExports {
             return Err(LoadError::NotWasm { detail });
         }
         bounds::check(wasm)?;
-        Self::read(wasm).map_err(|e| LoadError::NotWasm { detail: damaged(&e, wasm.len()) })
+        Self::read(wasm).map_err(|error| features::invalid(wasm, &error))
     }
 
     fn read(wasm: &[u8]) -> Result<Self, wasmparser::BinaryReaderError> {
         let [imports, exports, only_types] = Default::default();
-        let mut outside = Self { encoding: Encoding::Module, imports, exports, only_types };
+        let mut outside = Self { encoding: Encoding::Module, imports, exports, only_types, labels: BTreeMap::new() };
         let (mut core_imports, mut core_exports, mut has_metadata) = (Vec::new(), Vec::new(), false);
         let (mut depth, mut types) = (0_u32, TypeImports::default());
         for payload in Parser::new(0).parse_all(wasm) {
@@ -534,7 +540,11 @@ impl ImportsExports {
                 }
                 Payload::ComponentImportSection(section) if depth == 0 => {
                     for import in section {
-                        outside.imports.insert(import?.name.name.to_owned());
+                        let name = import?.name;
+                        outside.imports.insert(name.name.to_owned());
+                        outside
+                            .labels
+                            .extend(name.implements.map(|interface| (name.name.to_owned(), interface.to_owned())));
                     }
                 }
                 Payload::ComponentExportSection(section) if depth == 0 => {

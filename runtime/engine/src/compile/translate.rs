@@ -5,14 +5,16 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use dhow_host::Wasi;
 use dhow_runtime_contract::code::CodeFormat;
 use rustix::process::{Resource, Rlimit, getpriority_process, getrlimit, setpriority_process, setrlimit};
+use wasmparser::WasmFeatures;
 
-use crate::compile::features::refuse_shared_memory;
-use crate::compile::linkers::{EngineFamily, OF_WASI_0_3_1, settings};
+use crate::compile::features::{refuse_shared_memory, used_of};
+use crate::compile::linkers::{EngineFamily, OF_WASI_0_3_1, WIDE_ARITHMETIC, settings};
 use crate::compile::process::{CODE_TIME, CompileLimits, CompileReport, REPORT_PREFIX, UNCONFINED_PREFIX, read};
 use crate::compile::program::{self, LoadError};
-use crate::compile::target::Target;
+use crate::compile::target::{Processor, Target};
 use crate::compile::{adapt, bundle, candidates, compose, confine, first_format};
 
 /// How often the child looks whether its parent is there, and at the clock.
@@ -29,27 +31,28 @@ pub(crate) fn translate(from: &mut File, target: &Target) -> Result<(EngineFamil
     let mut bytes = match bundle::read(&bytes)? {
         Some(members) => compose::compose(&members)?,
         None if shape.adapt || (is_first_format && wasmparser::Parser::is_core_wasm(&bytes)) => adapt::adapt(&bytes)?,
-        None => bytes,
+        None => compose::resolve_labels(bytes)?,
     };
     candidates::release(&mut bytes).map_err(|error| refused(error.into()))?;
+    let used = match target.processor {
+        // Only this process's own release loads quick code, and validation would delay it.
+        Processor::HostQuick => OF_WASI_0_3_1 | WIDE_ARITHMETIC,
+        _ => used_of(&[OF_WASI_0_3_1, WIDE_ARITHMETIC, WasmFeatures::CM_ASYNC], &bytes, target)?,
+    };
+    // Only the engines for 0.3 have async functions, which a component may use without any interface of 0.3.
+    let wasi = if used.contains(WasmFeatures::CM_ASYNC) { Wasi::P3 } else { shape.family.wasi };
     // From which allocator instances come makes no difference to the code: a pool need not be made for it.
-    let mut settings = settings(shape.family.wasi, target).map_err(refused)?;
+    let mut settings = settings(wasi, target).map_err(refused)?;
     let is_module = wasmparser::Parser::is_core_wasm(&bytes);
-    settings.wasm_features(OF_WASI_0_3_1, !is_module && needs_wasi_0_3_1(&bytes));
+    // Released agents refuse code that was compiled with a feature that they lack, even if it is unused.
+    settings.wasm_features((OF_WASI_0_3_1 | WIDE_ARITHMETIC) - used, false);
     let engine = wasmtime::Engine::new(&settings).map_err(refused)?;
     let code = if is_module { engine.precompile_module(&bytes) } else { engine.precompile_component(&bytes) };
     let mut code = code.map_err(refused)?;
     if is_first_format {
         first_format::convert(&mut code).map_err(refused)?;
     }
-    Ok((EngineFamily { code: target.code(), ..shape.family }, code))
-}
-
-/// Checks a component's types and names, but not its function bodies.
-fn needs_wasi_0_3_1(component: &[u8]) -> bool {
-    let mut validator = wasmparser::Validator::new_with_features(wasmparser::WasmFeatures::all() - OF_WASI_0_3_1);
-    let mut payloads = wasmparser::Parser::new(0).parse_all(component).map_while(Result::ok);
-    payloads.any(|payload| validator.payload(&payload).is_err())
+    Ok((EngineFamily { wasi, code: target.code(), ..shape.family }, code))
 }
 
 fn refused(error: wasmtime::Error) -> LoadError {
@@ -137,22 +140,4 @@ fn bound(limits: CompileLimits) -> io::Result<()> {
 fn limit(resource: Resource, soft: u64, hard: u64) -> io::Result<()> {
     let hard = getrlimit(resource).maximum.map_or(hard, |inherited| inherited.min(hard));
     Ok(setrlimit(resource, Rlimit { current: Some(soft.min(hard)), maximum: Some(hard) })?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_components_that_use_wasi_0_3_1_are_compiled_for_it() {
-        for (text, needs) in [
-            ("(component (type (list u8)))", false),
-            ("(component (type (map string u32)))", true),
-            ("(component (component (import \"first\" (implements \"a:b/c\") (instance))))", true),
-        ] {
-            let wasm = wat::parse_str(text).unwrap();
-            assert_eq!(needs_wasi_0_3_1(&wasm), needs, "{text}");
-            crate::check(&wasm).unwrap();
-        }
-    }
 }

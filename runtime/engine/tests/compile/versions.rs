@@ -62,6 +62,21 @@ pub(crate) async fn the_code_for_released_agents_does_not_change() {
     assert!(found == RELEASED, "follow \"Changing the format\" in docs/internals/compiled-code.md:\n{found}");
 }
 
+pub(crate) async fn wide_arithmetic_is_compiled_for_all_but_the_first_format() {
+    let text = r#"(module (memory (export "memory") 1) (func (export "_start"))
+        (func (export "f") (param i64 i64) (result i64 i64)
+            (i64.mul_wide_s (i64.mul_wide_u (local.get 0) (local.get 1)))
+            (i64.add128 (local.get 0) (local.get 1)) (i64.sub128 (local.get 1) (local.get 0))))"#;
+    let dir = tempfile::tempdir().unwrap();
+    let wasm = file(dir.path(), "x.wasm", &wat::parse_str(text).unwrap());
+    let compile = |settings: &str| worker().compile_for(&settings.parse().unwrap(), &wasm, &dir.path().join("code"));
+    for processor in ["x86_64", "aarch64", "pulley64", "pulley32"] {
+        compile(&format!("48.0.11-2-{processor}")).unwrap();
+    }
+    let error = compile("48.0.8-1-x86_64").unwrap_err().to_string();
+    assert!(error.contains("wide arithmetic (upgrade the agent)"), "{error}");
+}
+
 /// `compiler` is `here` or `remote`.
 pub(crate) async fn code_for_another_version_stays_until_the_update_ends(compiler: &str) {
     let fetch = |wanted: CodeRequest| {

@@ -16,6 +16,11 @@ const ALLOCATE: &str = r#"
             (local.set $list (struct.new $node (array.new_default $bytes (i32.const 65536)) KEPT))
             (br_if $again (i32.ne (local.tee $count (i32.add (local.get $count) (i32.const 1))) (i32.const 1000)))))"#;
 
+/// The high half of (2^64 - 1) * 8 + 1 - 1, which is 7.
+const WIDE: &str = "(block (result i32) (i64.mul_wide_u (i64.const -1) (i64.const 8))
+    (i64.add128 (i64.const 1) (i64.const 0)) (i64.sub128 (i64.const 1) (i64.const 0))
+    (i32.wrap_i64) (br 0))";
+
 fn garbage() -> String {
     ALLOCATE.replace("KEPT", "(ref.null $node)")
 }
@@ -84,6 +89,7 @@ async fn standard_features_run_in_modules_and_components() {
         seven("(memory 1) (memory $wide i64 7)", "(i32.wrap_i64 (memory.size $wide))"),
         seven("", "(i32x4.extract_lane 0 (i32x4.relaxed_trunc_f32x4_s (f32x4.splat (f32.const 7))))"),
         seven("(memory 1)", atomic),
+        seven("", WIDE),
         garbage(),
     ] {
         for text in [module(&definitions), component(&definitions)] {
@@ -95,6 +101,12 @@ async fn standard_features_run_in_modules_and_components() {
             assert_eq!(run_on(&pulley, &module(&definitions), limited()).await.code, 0, "{definitions}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_component_of_wasi_0_2_may_use_async_built_ins() {
+    let text = component("(func $main)").replacen("(component", "(component (core func (canon waitable-set.new))", 1);
+    assert_eq!(run_on(rig(), &text, limited()).await.code, 0);
 }
 
 #[tokio::test]

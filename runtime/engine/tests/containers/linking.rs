@@ -1,5 +1,8 @@
 //! Tests programs that are composed from several components: those of a Pod, and the dependencies of a Spin component.
 
+mod labels;
+mod middleware;
+
 use std::time::Duration;
 
 use dhow_engine::{PodComponent, PodProgram, link_in_pod};
@@ -92,7 +95,7 @@ async fn a_dependency_has_only_the_access_that_it_inherits() {
         (&config, only(&["environment"]), denied),
     ] {
         let dependency = Dependency { name: "x:y", export: None, inherits, wasm };
-        let found = outcome(&with_dependencies(&caller("x:y/count@1.1.0"), &[dependency])).await;
+        let found = outcome(&with_dependencies(&caller("x:y/count@1.1.0"), &[dependency], &[])).await;
         assert!(found.contains(expected), "{found}");
     }
 }
@@ -105,14 +108,14 @@ async fn dependencies_that_do_not_fit_are_named() {
     let renamed = Some("x:y/count@1.1.0");
     for (dependencies, expected) in [
         (vec![dependency("x:y/other", renamed)], "41 "),
-        (vec![dependency("x:z", None)], "dependency `x:z` matches no import of the component"),
+        (vec![dependency("x:z", None)], "the component does not import `x:z`, for which dependency `x:z` is listed"),
         (vec![dependency("x:y", None)], "dependency `x:y` does not export `x:y/other`"),
         (vec![dependency("x:y", renamed), dependency("x:y/other", renamed)], "both dependency `x:y` and dependency"),
         (vec![Dependency { wasm: &empty, ..dependency("x:y", None) }], "type mismatch for import `x:y/other`"),
         (vec![Dependency { wasm: b"text", ..dependency("x:y", None) }], "dependency `x:y`: the image is not"),
         (vec![dependency("x:y", renamed); 32], "the limit is 32"),
     ] {
-        let found = outcome(&with_dependencies(&main, &dependencies)).await;
+        let found = outcome(&with_dependencies(&main, &dependencies, &[])).await;
         assert!(found.contains(expected), "{found}");
     }
 }

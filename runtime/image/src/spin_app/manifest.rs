@@ -10,7 +10,7 @@ use toml::{Table, Value};
 
 /// The keys of each type of trigger besides `id` and `component`, and its keys for the whole application.
 const TRIGGER_KEYS: [(&str, &[&str], &[&str]); 5] = [
-    ("http", &["route", "executor", "static_response"], &["base"]),
+    ("http", &["route", "executor", "static_response", "dependencies"], &["base"]),
     ("redis", &["channel", "address"], &["address"]),
     ("mqtt", &["topic", "qos"], &["address", "username", "password", "keep_alive_interval"]),
     ("cron", &["cron_expression"], &[]),
@@ -62,7 +62,7 @@ struct Variable {
     secret: bool,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct Component {
     pub(super) source: Option<Source>,
@@ -78,6 +78,9 @@ pub(super) struct Component {
     ai_models: Vec<String>,
     pub(super) dependencies: BTreeMap<String, Value>,
     pub(super) dependencies_inherit_configuration: Option<bool>,
+    /// The entries of its trigger's `dependencies.middleware`.
+    #[serde(skip)]
+    pub(super) middleware: Vec<Value>,
     pub(super) build: Table,
     #[serde(rename = "targets")]
     _targets: IgnoredAny,
@@ -87,7 +90,7 @@ pub(super) struct Component {
     _profile: IgnoredAny,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(untagged, deny_unknown_fields, expecting = "expected a path, or a table with `url` and `digest`")]
 pub(super) enum Source {
     Path(String),
@@ -103,11 +106,18 @@ pub(super) enum Source {
     },
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(untagged, deny_unknown_fields, expecting = "expected a pattern, or a table with `source` and `destination`")]
 pub(super) enum FileMount {
     Pattern(String),
     Placed { source: String, destination: String },
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "a table with `middleware`")]
+struct TriggerDependencies {
+    #[serde(default)]
+    middleware: Vec<Value>,
 }
 
 #[derive(Deserialize)]
@@ -139,6 +149,7 @@ impl AppManifest {
             _ => return Err("`spin_manifest_version` must be 2, or \"1\" for the older format".to_owned()),
         };
         manifest.normalize_triggers()?;
+        manifest.move_middleware()?;
         manifest.check_names()?;
         Ok(manifest)
     }
@@ -175,12 +186,6 @@ impl AppManifest {
                 check_keys(settings, shared, &format!("application.trigger.{kind}"))?;
             }
             for (number, trigger) in (1..).zip(triggers) {
-                if trigger.contains_key("dependencies") {
-                    return Err(format!(
-                        "`trigger.{kind}.dependencies` (middleware) is not supported here; push the application with \
-                         `spin registry push`, which composes it"
-                    ));
-                }
                 check_keys(trigger, &[&["id", "component"], *keys].concat(), &format!("trigger.{kind}"))?;
                 if let Some(Value::Table(response)) = trigger.get("static_response") {
                     check_keys(response, &["status_code", "headers", "body"], "trigger.http.static_response")?;
@@ -193,6 +198,35 @@ impl AppManifest {
                     trigger.insert("component".to_owned(), name.into());
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Moves each trigger's middleware to its component, or as in Spin to a copy if the component has other triggers.
+    fn move_middleware(&mut self) -> Result<(), String> {
+        let component_of = |trigger: &Table| trigger.get("component")?.as_str().map(str::to_owned);
+        let triggered: Vec<String> = self.triggers.values().flatten().filter_map(component_of).collect();
+        for (number, trigger) in (1..).zip(self.triggers.get_mut("http").into_iter().flatten()) {
+            let Some(dependencies) = trigger.remove("dependencies") else { continue };
+            let invalid = |error: toml::de::Error| format!("`trigger.http.dependencies`: {}", error.message());
+            let TriggerDependencies { middleware } = dependencies.try_into().map_err(invalid)?;
+            if middleware.is_empty() {
+                continue;
+            }
+            let mut id = component_of(trigger).ok_or("a trigger with middleware needs a `component`")?;
+            // The checks of the lock file reject an unknown component.
+            let Some(component) = self.components.get(&id) else { continue };
+            let component = Component { middleware, ..component.clone() };
+            if triggered.iter().filter(|other| **other == id).count() > 1 {
+                id = format!("{id}-for-http-trigger{number}");
+                if self.components.contains_key(&id) {
+                    return Err(format!(
+                        "the ID `{id}` is needed for a trigger with middleware; rename that component"
+                    ));
+                }
+                trigger.insert("component".to_owned(), id.clone().into());
+            }
+            self.components.insert(id, component);
         }
         Ok(())
     }

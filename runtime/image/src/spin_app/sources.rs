@@ -1,4 +1,4 @@
-//! Loads the program of a component and of its dependencies, from a file or a URL.
+//! Loads the program of a component, of its dependencies and of its middleware, from a file or a URL.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use super::manifest::{AppManifest, Component, Source};
 use crate::IMAGE_BYTES_MAX;
 use crate::manifest::digest_of;
 
-/// An entry of `dependencies`.
+/// An entry of `dependencies` or `dependencies.middleware`.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Dependency {
@@ -35,13 +35,32 @@ enum Inheritance {
     Only(Vec<String>),
 }
 
-/// The component's program, bundled with its dependencies if it has any.
+/// The component's program, bundled with its dependencies and middleware if it has any.
 pub(super) async fn program(root: &Path, component: &Component, manifest: &AppManifest) -> Result<Bytes, String> {
     let own = load_component(root, component).await?;
     let mut loaded = Vec::new();
     for (name, entry) in &component.dependencies {
-        let dependency = load_dependency(root, (name, entry), component, manifest).await;
+        let dependency = load_dependency(
+            root,
+            (name, entry),
+            component.dependencies_inherit_configuration,
+            &component.build,
+            manifest,
+        )
+        .await;
         loaded.push((name, dependency.map_err(|problem| format!("dependency `{name}`: {problem}"))?));
+    }
+    let mut chain = Vec::new();
+    for (number, entry) in (1..).zip(&component.middleware) {
+        let in_entry = |problem| format!("middleware {number}: {problem}");
+        if !entry.is_table() || entry.get("export").is_some() {
+            return Err(in_entry("it must be a table without `export`, such as `{ path = \"auth.wasm\" }`".to_owned()));
+        }
+        chain
+            .push(load_dependency(root, ("middleware", entry), None, &Table::new(), manifest).await.map_err(in_entry)?);
+    }
+    if loaded.is_empty() && chain.is_empty() {
+        return Ok(own);
     }
     let dependencies = loaded.iter().map(|(name, (wasm, export, inherits))| bundle::Dependency {
         name,
@@ -49,28 +68,30 @@ pub(super) async fn program(root: &Path, component: &Component, manifest: &AppMa
         inherits: inherits.clone(),
         wasm,
     });
-    Ok(if loaded.is_empty() { own } else { bundle::with_dependencies(&own, &dependencies.collect::<Vec<_>>()).into() })
+    let middleware = chain.iter().map(|(wasm, _, inherits)| bundle::Middleware { inherits: inherits.clone(), wasm });
+    Ok(bundle::with_dependencies(&own, &Vec::from_iter(dependencies), &Vec::from_iter(middleware)).into())
 }
 
 /// A dependency's program, the name of its export, and what it inherits.
 async fn load_dependency(
     root: &Path,
     (name, entry): (&str, &Value),
-    component: &Component,
+    all_inherit: Option<bool>,
+    build: &Table,
     manifest: &AppManifest,
 ) -> Result<(Bytes, Option<String>, Inherits), String> {
     let entry: Dependency = match entry {
         Value::String(version) => Dependency { version: Some(version.clone()), ..Dependency::default() },
         _ => entry.clone().try_into().map_err(|error: toml::de::Error| error.to_string().trim_end().to_owned())?,
     };
-    let inherits = match (entry.inherit_configuration, component.dependencies_inherit_configuration) {
+    let inherits = match (entry.inherit_configuration, all_inherit) {
         (Some(_), Some(_)) => return Err("`dependencies_inherit_configuration` is set as well; keep one".to_owned()),
         (Some(Inheritance::All(true)), _) | (_, Some(true)) => Inherits::All,
         (Some(Inheritance::Only(keys)), _) => Inherits::Only(keys),
         _ => Inherits::Only(Vec::new()),
     };
     let wasm = match (entry.path, entry.url.zip(entry.digest), entry.component, entry.version) {
-        (Some(path), None, None, None) => load(root, &Source::Path(path), &component.build).await?,
+        (Some(path), None, None, None) => load(root, &Source::Path(path), build).await?,
         (None, Some((url, digest)), None, None) => download(&url, &digest).await?,
         (None, None, Some(id), None) => match manifest.components.get(&id) {
             Some(other) if other.dependencies.is_empty() => load_component(root, other).await?,

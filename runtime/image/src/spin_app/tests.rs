@@ -1,6 +1,7 @@
 use std::fs;
 
 use dhow_runtime_contract::SpinComponent;
+use dhow_runtime_contract::bundle::{Inherits, Middleware, with_dependencies};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
@@ -49,6 +50,28 @@ async fn files_are_selected_by_patterns_and_placed() {
         assert_eq!(described(&app)[0].1, expected, "{keys}");
         assert_eq!(app.warnings.len(), usize::from(expected.is_empty()), "{keys}");
         assert_eq!(packed(&web(keys)).await.unwrap().digest, app.digest);
+    }
+}
+
+#[tokio::test]
+async fn middleware_wraps_only_the_route_that_lists_it() {
+    let wrapped =
+        |list: &str| format!("[[trigger.http]]\nroute = '/a'\ncomponent = 'web'\ndependencies.middleware = {list}");
+    let list = "[{path = 'site/index.html', inherit_configuration = true}, {component = 'web'}]";
+    let app = packed(&web(&wrapped(list))).await.unwrap();
+    let routes = Vec::from_iter(described(&app).into_iter().map(|(spin, _)| format!("{} {:?}", spin.id, spin.routes)));
+    assert_eq!(routes, [r#"web ["/..."]"#, r#"web-for-http-trigger2 ["/a"]"#]);
+    let outer = Middleware { inherits: Inherits::All, wasm: b"site/index.html" };
+    let inner = Middleware { inherits: Inherits::Only(Vec::new()), wasm: b"a.wasm" };
+    assert_eq!(app.programs[0].1, "a.wasm");
+    assert_eq!(app.programs[1].1, with_dependencies(b"a.wasm", &[], &[outer, inner]));
+    for (list, part) in [
+        ("['a.wasm']", "middleware 1: it must be a table"),
+        ("[{component = 'other'}]", "middleware 1: there is no component `other`"),
+        ("[]\ndependencies.other = []", "unknown field `other`"),
+    ] {
+        let problem = packed(&web(&wrapped(list))).await.unwrap_err();
+        assert!(problem.contains(part), "{problem}");
     }
 }
 

@@ -19,7 +19,7 @@ use wasmtime_wasi::p2::{DynInputStream, DynOutputStream};
 #[cfg(feature = "services")]
 use crate::calls::bytes_of;
 use crate::calls::dropped;
-use crate::row::Row;
+use crate::row::{Label, LabeledRow, Row};
 use crate::stores::names::ENCODED_BYTES_MAX;
 use crate::stores::{Stores, blocking};
 use backend::{Backends, Container};
@@ -36,6 +36,11 @@ const INTERFACES: &[&str] = &[
 pub(crate) const ROWS: &[Row] = &[
     Row { names: INTERFACES, wasi: Wasi::P2, add_to_linker },
     Row { names: wasmcloud::INTERFACES, wasi: Wasi::P3, add_to_linker: wasmcloud::add_to_linker },
+];
+
+pub(crate) const LABELED_ROWS: &[LabeledRow] = &[
+    LabeledRow { name: "wasi:blobstore/blobstore@0.2.0-draft", link: link_blobstore },
+    LabeledRow { name: "wasmcloud:blobstore/blobstore@0.1.0", link: wasmcloud::link_blobstore },
 ];
 
 /// The largest object that is handed over in one piece; a larger one is read as a stream.
@@ -93,7 +98,7 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     link_container(&mut container)?;
     link_objects(&mut container)?;
     link_names(&mut container)?;
-    link_blobstore(&mut linker.instance("wasi:blobstore/blobstore@0.2.0-draft")?)
+    link_blobstore(&mut linker.instance("wasi:blobstore/blobstore@0.2.0-draft")?, None)
 }
 
 fn opened(store: &mut Store<'_>, this: &Of) -> wasmtime::Result<Container> {
@@ -108,30 +113,36 @@ fn handed<T: Send + 'static>(store: &mut Store<'_>, found: Result<T>) -> wasmtim
     },))
 }
 
-fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
-    l.func_wrap_async("create-container", |mut store: Store<'_>, (name,): (String,)| {
-        Box::new(async move {
-            let made = Backends::of(store.data()).create(name).await;
-            handed(&mut store, made.map_err(prose))
-        })
+fn link_blobstore(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    let backends = move |store: &Store<'_>| Backends::of(store.data(), label.clone());
+    for (function, is_new) in [("create-container", true), ("get-container", false)] {
+        let of = backends.clone();
+        l.func_wrap_async(function, move |mut store: Store<'_>, (name,): (String,)| {
+            let backends = of(&store);
+            Box::new(async move {
+                let found = if is_new { backends.create(name).await } else { backends.existing(name).await };
+                handed(&mut store, found.map_err(prose))
+            })
+        })?;
+    }
+    let of = backends.clone();
+    l.func_wrap_async("delete-container", move |store: Store<'_>, (name,): (String,)| {
+        let backends = of(&store);
+        Box::new(async move { Ok((backends.delete(name).await.map_err(prose),)) })
     })?;
-    l.func_wrap_async("get-container", |mut store: Store<'_>, (name,): (String,)| {
-        Box::new(async move {
-            let found = Backends::of(store.data()).existing(name).await;
-            handed(&mut store, found.map_err(prose))
-        })
+    let of = backends.clone();
+    l.func_wrap_async("container-exists", move |store: Store<'_>, (name,): (String,)| {
+        let backends = of(&store);
+        Box::new(async move { Ok((backends.exists(name).await.map_err(prose),)) })
     })?;
-    l.func_wrap_async("delete-container", |store: Store<'_>, (name,): (String,)| {
-        Box::new(async move { Ok((Backends::of(store.data()).delete(name).await.map_err(prose),)) })
+    let of = backends.clone();
+    l.func_wrap_async("copy-object", move |store: Store<'_>, (from, to): (ObjectId, ObjectId)| {
+        let backends = of(&store);
+        Box::new(async move { Ok((backends.copy(from, to).await.map(drop).map_err(prose),)) })
     })?;
-    l.func_wrap_async("container-exists", |store: Store<'_>, (name,): (String,)| {
-        Box::new(async move { Ok((Backends::of(store.data()).exists(name).await.map_err(prose),)) })
-    })?;
-    l.func_wrap_async("copy-object", |store: Store<'_>, (from, to): (ObjectId, ObjectId)| {
-        Box::new(async move { Ok((Backends::of(store.data()).copy(from, to).await.map(drop).map_err(prose),)) })
-    })?;
-    l.func_wrap_async("move-object", |store: Store<'_>, (from, to): (ObjectId, ObjectId)| {
-        Box::new(async move { Ok((Backends::of(store.data()).rename(from, to).await.map_err(prose),)) })
+    l.func_wrap_async("move-object", move |store: Store<'_>, (from, to): (ObjectId, ObjectId)| {
+        let backends = backends(&store);
+        Box::new(async move { Ok((backends.rename(from, to).await.map_err(prose),)) })
     })
 }
 

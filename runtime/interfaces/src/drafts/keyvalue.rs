@@ -22,9 +22,9 @@ use wasmtime::StoreContextMut;
 use wasmtime::component::{Accessor, ComponentType, Linker, LinkerInstance, Lower, Resource, ResourceType};
 
 use crate::calls::dropped;
-use crate::row::Row;
+use crate::row::{Label, LabeledRow, Row};
 use crate::stores::Stores;
-use crate::stores::external::Setting;
+use crate::stores::external::Place;
 use bucket::{Bucket, Swapped, ValueDigest, seen};
 use listing::{Cursor, KEYS_MAX, Listing, Page, Query};
 use shared::Shared;
@@ -45,6 +45,18 @@ pub(crate) const ROWS: &[Row] = &[
     Row { names: &[spin::V2], wasi: Wasi::P2, add_to_linker: spin::link_v2 },
     Row { names: &[spin::V3], wasi: Wasi::P3, add_to_linker: spin::link_v3 },
     Row { names: wasmcloud::INTERFACES, wasi: Wasi::P3, add_to_linker: wasmcloud::add_to_linker },
+];
+
+pub(crate) const LABELED_ROWS: &[LabeledRow] = &[
+    LabeledRow {
+        name: "wasi:keyvalue/store@0.2.0-draft",
+        link: |l, label| link_store(l, label).and_then(|()| link_list_draft(l)),
+    },
+    LabeledRow {
+        name: "wasi:keyvalue/store@0.2.0-draft2",
+        link: |l, label| link_store(l, label).and_then(|()| link_list_draft2(l)),
+    },
+    LabeledRow { name: wasmcloud::STORE, link: wasmcloud::link_store },
 ];
 
 const URL_VARIABLE: &str = "DHOW_KEYVALUE_URL";
@@ -128,11 +140,17 @@ fn bucket_of(access: &Accessor<Guest>, this: &Of) -> wasmtime::Result<Bucket> {
     access.with(|mut store| Ok(store.data_mut().table().get(this)?.bucket.clone()))
 }
 
-/// Opens a bucket, if the program has a grant for it.
-fn open(guest: &Guest, name: String) -> impl Future<Output = Result<Handle, Error>> + Send + use<> {
-    let granted = guest.services.dialer.grants.allows(Grant::Store, &name);
-    let (stores, shared) = (Stores::of(guest), Shared::of(guest));
-    let external = Setting::find(&guest.environment.variables, URL_VARIABLE, &stores, &name).map(|setting| {
+/// Opens a bucket, if the program has a grant for it or for its label.
+fn open(
+    guest: &Guest,
+    label: Option<&str>,
+    name: String,
+) -> impl Future<Output = Result<Handle, Error>> + Send + use<> {
+    let granted = guest.services.dialer.grants.allows(Grant::Store, label.unwrap_or(&name));
+    let shared = Shared::of(guest);
+    let Place { server, stores, name } =
+        Place::find(&guest.environment.variables, URL_VARIABLE, Stores::of(guest), label, &name);
+    let external = server.map(|setting| {
         #[cfg(feature = "services")]
         return redis::RedisBucket::new(guest.services.clone(), &setting, &name).map(Bucket::Redis);
         #[cfg(not(feature = "services"))]
@@ -167,7 +185,7 @@ fn present(pairs: Vec<(String, Option<Vec<u8>>)>) -> Vec<Option<(String, Vec<u8>
 fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     for draft in ["0.2.0-draft", "0.2.0-draft2"] {
         let mut store = linker.instance(&format!("wasi:keyvalue/store@{draft}"))?;
-        link_store(&mut store)?;
+        link_store(&mut store, None)?;
         if draft == "0.2.0-draft2" {
             link_list_draft2(&mut store)?
         } else {
@@ -186,11 +204,12 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-fn link_store(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
+fn link_store(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
     l.resource("bucket", ResourceType::host::<Handle>(), dropped::<Handle>)?;
-    l.func_wrap_async("open", |mut store: Store<'_>, (name,): (String,)| {
+    l.func_wrap_async("open", move |mut store: Store<'_>, (name,): (String,)| {
+        let opening = open(store.data(), label.as_deref(), name);
         Box::new(async move {
-            Ok((match open(store.data(), name).await {
+            Ok((match opening.await {
                 Ok(bucket) => Ok(store.data_mut().table().push(bucket)?),
                 Err(error) => Err(error),
             },))

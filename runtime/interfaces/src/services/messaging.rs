@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use dhow_host::{Guest, Wasi};
 use dhow_runtime_contract::MESSAGING_PORT as PORT;
-use wasmtime::component::{ComponentType, Lift, Linker, Lower};
+use wasmtime::component::{ComponentType, Lift, Linker, LinkerInstance, Lower};
 
 use crate::events::{Event, Export, Kind, call_blocking, typecheck};
-use crate::row::Row;
+use crate::row::{Label, LabeledRow, Row};
 use crate::services::broker::{OverBudget, define};
 use client::{Client, address};
 use subject::SUBJECT_BYTES_MAX;
@@ -33,6 +33,8 @@ const TYPES: &str = "wasmcloud:messaging/types@0.2.0";
 const CONSUMER: &str = "wasmcloud:messaging/consumer@0.2.0";
 
 pub(crate) const ROWS: &[Row] = &[Row { names: &[TYPES, CONSUMER], wasi: Wasi::P2, add_to_linker }, streamed::ROW];
+pub(crate) const LABELED_ROWS: &[LabeledRow] =
+    &[LabeledRow { name: CONSUMER, link: link_consumer }, streamed::LABELED_ROW];
 
 pub(crate) const EXPORTS: &[Export] = &[
     streamed::EXPORT,
@@ -96,29 +98,34 @@ impl Message {
     }
 }
 
-fn client_of(guest: &Guest) -> Arc<Client> {
-    Client::of(&guest.services, &guest.environment.variables)
+fn client_of(guest: &Guest, label: &Label) -> Arc<Client> {
+    Client::of(&guest.services, &guest.environment.variables, label)
 }
 
 fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     linker.instance(TYPES)?;
-    let mut l = linker.instance(CONSUMER)?;
+    link_consumer(&mut linker.instance(CONSUMER)?, None)
+}
+
+fn link_consumer(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    let own = label.clone();
     define(
-        &mut l,
+        l,
         "publish",
         Wasi::P2,
-        |guest, (message,): (Message,)| {
-            let client = client_of(guest);
+        move |guest, (message,): (Message,)| {
+            let client = client_of(guest, &own);
             Ok(async move { client.publish(&message.checked(&client)?).await })
         },
         |_, result| Ok(result.map_err(|failure| failure.to_string())),
     )?;
     define(
-        &mut l,
+        l,
         "request",
         Wasi::P2,
-        |guest, (subject, body, timeout_ms): (String, Vec<u8>, u32)| {
-            let (client, message) = (client_of(guest), Message { subject, body, reply_to: None });
+        move |guest, (subject, body, timeout_ms): (String, Vec<u8>, u32)| {
+            let client = client_of(guest, &label);
+            let message = Message { subject, body, reply_to: None };
             Ok(async move { client.request(message.checked(&client)?, Duration::from_millis(timeout_ms.into())).await })
         },
         |_, result| Ok(result.map(Message::from).map_err(|failure| failure.to_string())),

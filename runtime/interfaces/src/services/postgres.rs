@@ -13,6 +13,7 @@ mod spin;
 mod wasmcloud;
 
 pub(crate) use connection::ServerError;
+pub(crate) use wasmcloud::LABELED_ROWS;
 
 use dhow_host::Wasi;
 

@@ -4,17 +4,19 @@ use std::io;
 use std::sync::Arc;
 
 use dhow_host::{Charge, Guest, Wasi};
-use wasmtime::component::{Accessor, ComponentType, Linker, Lower, Resource, ResourceType};
+use wasmtime::component::{Accessor, ComponentType, Linker, LinkerInstance, Lower, Resource, ResourceType};
 
 use crate::calls::dropped;
 use crate::calls::turn;
-use crate::row::Row;
+use crate::row::{Label, LabeledRow, Row};
 use crate::stores::{Stores, blocking};
 
 const STORE: &str = "wasmcloud:secrets/store@2.1.0";
 const REVEAL: &str = "wasmcloud:secrets/reveal@2.1.0";
+const SECRET: &str = "wasmcloud:secrets/secret@2.1.0";
 
-pub(crate) const ROWS: &[Row] = &[Row { names: &[STORE, REVEAL], wasi: Wasi::P3, add_to_linker }];
+pub(crate) const ROWS: &[Row] = &[Row { names: &[STORE, REVEAL, SECRET], wasi: Wasi::P3, add_to_linker }];
+pub(crate) const LABELED_ROWS: &[LabeledRow] = &[LabeledRow { name: SECRET, link: link_secret }];
 
 const VOLUME: &str = "secrets";
 /// The limit of a Kubernetes Secret. Reading a larger file fails.
@@ -47,6 +49,7 @@ struct Secret {
 }
 
 fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    link_secret(&mut linker.instance(SECRET)?, None)?;
     let mut l = linker.instance(STORE)?;
     l.resource("secret", ResourceType::host::<Secret>(), dropped::<Secret>)?;
     l.func_wrap_concurrent("get", |access, (key,): (String,)| {
@@ -60,6 +63,27 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     })?;
     linker.instance(REVEAL)?.func_wrap_concurrent("reveal", |access, (this,): (Resource<Secret>,)| {
         Box::pin(async move { access.with(|mut store| Ok((store.data_mut().table().get(&this)?.value.clone(),))) })
+    })
+}
+
+/// The function cannot return an error, so it traps.
+fn link_secret(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    l.func_wrap_concurrent("get", move |access, (): ()| {
+        let label = label.clone();
+        Box::pin(async move {
+            let Some(label) = label else { wasmtime::bail!("import `{SECRET}` under the name of a secret") };
+            let _turn = turn(access, 0).await?;
+            match get(access, label.to_string()).await {
+                Ok(secret) => Ok((access.with(|mut store| store.data_mut().table().push(secret))?,)),
+                Err(Error::NotFound) => wasmtime::bail!(
+                    "the secret `{label}` is not set; give the container a variable of that name, or a volume \
+                     `{VOLUME}` with such a file"
+                ),
+                Err(Error::Io(why) | Error::Upstream(why)) => {
+                    wasmtime::bail!("reading the secret `{label}` failed: {why}")
+                }
+            }
+        })
     })
 }
 

@@ -1,6 +1,44 @@
 //! The environment variables that put a container's stores on a server: `BASE_NAME` for one store, `BASE` for all.
 
+use std::sync::Arc;
+
 use crate::stores::Stores;
+
+/// Where a bucket or blob container is.
+pub(crate) struct Place<'a> {
+    /// If there is none, it is in `stores`.
+    pub(crate) server: Option<Setting<'a>>,
+    pub(crate) stores: Arc<Stores>,
+    /// Its name there.
+    pub(crate) name: String,
+}
+
+impl<'a> Place<'a> {
+    /// Locates the store `name`. With a label, the label's variable or volume holds all stores that are opened through it.
+    pub(crate) fn find(
+        variables: &'a [(String, String)],
+        base: &str,
+        stores: Arc<Stores>,
+        label: Option<&str>,
+        name: &str,
+    ) -> Self {
+        let server = Setting::find(variables, base, &stores, label.unwrap_or(name));
+        let Some(label) = label else { return Self { server, stores, name: name.to_owned() } };
+        match server {
+            Some(own) if own.is_dedicated => {
+                Self { server: Some(Setting { is_dedicated: false, ..own }), stores, name: name.to_owned() }
+            }
+            // A label has no slash, so two labels never share a store.
+            _ => Self { server, stores: stores.of_label(label).unwrap_or(stores), name: format!("{label}/{name}") },
+        }
+    }
+}
+
+/// The name of the variable for one store or label, such as `BASE_MY_CACHE` for `my-cache`.
+pub(crate) fn variable_for(base: &str, name: &str) -> String {
+    let suffix = name.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' });
+    base.chars().chain(['_']).chain(suffix).collect()
+}
 
 /// The server of a store.
 #[derive(Debug, PartialEq)]
@@ -17,14 +55,11 @@ impl<'a> Setting<'a> {
     /// Returns the setting for the store `name`. A volume of that name overrides only the setting for all stores.
     ///
     /// An empty variable counts as set, so that a Secret with an empty value does not move the data to the node.
-    pub(crate) fn find(variables: &'a [(String, String)], base: &str, stores: &Stores, name: &str) -> Option<Self> {
-        let suffix = || name.chars().map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_uppercase() } else { '_' });
+    fn find(variables: &'a [(String, String)], base: &str, stores: &Stores, name: &str) -> Option<Self> {
+        let dedicated = variable_for(base, name);
         let find = |is_dedicated: bool| {
-            let is_wanted = |rest: &str| match rest.strip_prefix('_') {
-                Some(rest) => is_dedicated && rest.chars().eq(suffix()),
-                None => !is_dedicated && rest.is_empty(),
-            };
-            let (variable, url) = variables.iter().find(|(name, _)| name.strip_prefix(base).is_some_and(is_wanted))?;
+            let wanted = if is_dedicated { &dedicated } else { base };
+            let (variable, url) = variables.iter().find(|(name, _)| name == wanted)?;
             Some(Self { variable, url: url.trim(), is_dedicated })
         };
         find(true).or_else(|| find(false).filter(|_| stores.volume(name).is_none()))
@@ -39,8 +74,6 @@ impl<'a> Setting<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use dhow_runtime_contract::Mount;
 
     use super::*;
@@ -69,5 +102,15 @@ mod tests {
             assert_eq!(found.map(|found| (found.url, found.is_dedicated)), want, "{name}");
         }
         assert_eq!(Setting::find(&variables[1..], "URL", &stores, "s"), None);
+
+        let stores = Arc::new(stores);
+        for (label, server, name) in
+            [("my-cache", Some("one"), "x"), ("data", None, "data/x"), ("other", Some("all"), "other/x")]
+        {
+            let place = Place::find(&variables, "URL", stores.clone(), Some(label), "x");
+            assert!(place.server.iter().all(|server| !server.is_dedicated), "{label}");
+            assert_eq!((place.server.map(|server| server.url), place.name.as_str()), (server, name));
+            assert_eq!(place.stores.is_mounted(name), server.is_none());
+        }
     }
 }

@@ -130,7 +130,7 @@ fn handles_of_a_store_share_its_directory_and_open_stores_are_limited() {
     let root = tempfile::tempdir().unwrap();
     let stores = Stores::new([], Some(root.path().to_owned()), Arc::default());
     let first = stores.open("kv", "").unwrap().unwrap();
-    stores.open.lock().extend((1..OPEN_STORES_MAX).map(|n| (("kv", n.to_string()), Arc::downgrade(&first))));
+    stores.open.lock().extend((1..OPEN_STORES_MAX).map(|n| ((None, "kv", n.to_string()), Arc::downgrade(&first))));
     assert!(Arc::ptr_eq(&first, &stores.open("kv", "").unwrap().unwrap()));
     assert!(stores.open("kv", "another").unwrap_err().to_string().contains("at most 256"));
     drop(first);

@@ -194,6 +194,10 @@ fn page(program: &str, found: &Description, Found { image, routes, .. }: &Found)
     field("Backtraces", backtraces);
     list(&mut text, "Producers", &found.producers);
     list(&mut text, "Imports", &found.imports);
+    if !found.labels.is_empty() {
+        let labels = found.labels.iter().map(|(label, interface)| format!("{label}: {interface}"));
+        list(&mut text, "Labels", &Vec::from_iter(labels));
+    }
     list(&mut text, "Exports", &found.exports);
     list(&mut text, "A Pod needs", &needs(found));
     if !found.missing.is_empty() {

@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, HashMap};
 use dhow_host::is_compatible;
 use dhow_host::released_name;
 use wasm_encoder::{
-    Alias, ComponentBuilder, ComponentExportKind, ComponentOuterAliasKind, ComponentTypeRef, ComponentValType,
-    InstanceType, TypeBounds,
+    Alias, ComponentBuilder, ComponentExportKind, ComponentExternName, ComponentOuterAliasKind, ComponentTypeRef,
+    ComponentValType, InstanceType, TypeBounds,
 };
 use wasmparser::component_types::{
     self as parsed, AliasableResourceId, ComponentAnyTypeId, ComponentDefinedType, ComponentDefinedTypeId,
@@ -21,6 +21,20 @@ use super::Component;
 
 /// The longest chain of interfaces that use each other's resources; WASI has four. A longer one is refused.
 const DEPTH_MAX: usize = 32;
+
+/// An import of the composition.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct HostImport {
+    pub(super) name: String,
+    /// The interface, if the name is a label.
+    pub(super) implements: Option<String>,
+}
+
+impl HostImport {
+    pub(super) fn plain(name: &str) -> Self {
+        Self { name: name.to_owned(), implements: None }
+    }
+}
 
 /// A resource of the host.
 struct Resource<'a> {
@@ -34,14 +48,14 @@ struct Resource<'a> {
 /// The imports that have been declared so far.
 pub(super) struct Imports<'a> {
     /// The members' requirements for each import.
-    expected: BTreeMap<String, Vec<(&'a Types, &'a parsed::ComponentInstanceType)>>,
+    expected: BTreeMap<HostImport, Vec<(&'a Types, &'a parsed::ComponentInstanceType)>>,
     resources: Vec<Resource<'a>>,
     /// The entry in `resources` for each resource that a member imports from the host.
     resource_ids: HashMap<ResourceId, usize>,
     /// The instance index of each declared import.
-    instances: BTreeMap<String, u32>,
+    instances: BTreeMap<HostImport, u32>,
     /// The imports whose types are being written.
-    unfinished: Vec<String>,
+    unfinished: Vec<HostImport>,
 }
 
 impl<'a> Imports<'a> {
@@ -49,14 +63,15 @@ impl<'a> Imports<'a> {
         let (mut expected, mut resources, mut resource_ids) =
             (BTreeMap::<_, Vec<_>>::new(), Vec::<Resource<'a>>::new(), HashMap::new());
         for component in components {
-            for (interface, ty) in &component.imports {
+            for (import, ty) in &component.imports {
                 let ComponentEntityType::Instance(id) = ty else { continue };
-                if component.member.providers.contains_key(interface) {
+                if component.member.providers.contains_key(import) {
                     continue;
                 }
                 let instance = &component.types[*id];
-                // A denied interface takes its resources from the real one, so both are declared.
-                for name in [interface.clone(), component.host_name(interface)] {
+                let interface = component.member.outside.interface_of(import);
+                // A denied or labeled interface takes its resources from the plain one, so both are declared.
+                for name in [HostImport::plain(interface), component.host_import(import)] {
                     expected.entry(name).or_default().push((&component.types, instance));
                 }
                 for (name, item) in &instance.exports {
@@ -77,19 +92,19 @@ impl<'a> Imports<'a> {
     }
 
     /// The instance index of an import, which is declared on first use.
-    pub(super) fn index_of(&mut self, builder: &mut ComponentBuilder, import: &str) -> Result<u32, String> {
+    pub(super) fn index_of(&mut self, builder: &mut ComponentBuilder, import: &HostImport) -> Result<u32, String> {
         if let Some(index) = self.instances.get(import) {
             return Ok(*index);
         }
-        if self.unfinished.len() == DEPTH_MAX || self.unfinished.iter().any(|name| name == import) {
-            return Err(format!("the resources of `{import}` depend on each other"));
+        if self.unfinished.len() == DEPTH_MAX || self.unfinished.contains(import) {
+            return Err(format!("the resources of `{}` depend on each other", import.name));
         }
-        self.unfinished.push(import.to_owned());
+        self.unfinished.push(import.clone());
         let expected = self.expected.get(import).cloned().unwrap_or_default();
         let mut interface = Interface {
             imports: self,
             builder,
-            name: import,
+            name: &import.name,
             ty: InstanceType::new(),
             exports: BTreeMap::new(),
             values: HashMap::new(),
@@ -105,13 +120,17 @@ impl<'a> Imports<'a> {
         }
         let Interface { ty, defined, .. } = interface;
         let ty = builder.type_instance(None, &ty);
-        let instance = builder.import(import, ComponentTypeRef::Instance(ty));
+        let name = ComponentExternName {
+            implements: import.implements.as_deref().map(Into::into),
+            ..import.name.as_str().into()
+        };
+        let instance = builder.import(name, ComponentTypeRef::Instance(ty));
         for (resource, _) in defined {
             let resource = &mut self.resources[resource];
             resource.index = Some(builder.alias_export(instance, resource.name, ComponentExportKind::Type));
         }
         self.unfinished.pop();
-        self.instances.insert(import.to_owned(), instance);
+        self.instances.insert(import.clone(), instance);
         Ok(instance)
     }
 }
@@ -183,7 +202,7 @@ impl<'a> Interface<'a, '_> {
         }
         let Resource { interface, name, index } = self.imports.resources[entry];
         if index.is_none() {
-            self.imports.index_of(self.builder, interface)?;
+            self.imports.index_of(self.builder, &HostImport::plain(interface))?;
         }
         let index = self.imports.resources[entry].index.ok_or_else(|| format!("`{interface}` lacks `{name}`"))?;
         self.ty.alias(Alias::Outer { kind: ComponentOuterAliasKind::Type, count: 1, index });

@@ -9,7 +9,8 @@ use dhow_host::{Environment, Guest};
 use super::container::{ContainerMetadata, Error, ObjectId, ObjectMetadata, Part, Result, VolumeContainer};
 #[cfg(feature = "services")]
 use super::s3::{Network, S3Container};
-use crate::stores::external::Setting;
+use crate::row::Label;
+use crate::stores::external::Place;
 use crate::stores::{Stores, blocking};
 
 const URL_VARIABLE: &str = "DHOW_BLOBSTORE_URL";
@@ -18,6 +19,7 @@ const URL_VARIABLE: &str = "DHOW_BLOBSTORE_URL";
 pub(super) struct Backends {
     stores: Arc<Stores>,
     environment: Arc<Environment>,
+    label: Label,
     #[cfg(feature = "services")]
     network: Arc<Network>,
 }
@@ -31,10 +33,11 @@ pub(super) enum Container {
 }
 
 impl Backends {
-    pub(super) fn of(guest: &Guest) -> Self {
+    pub(super) fn of(guest: &Guest, label: Label) -> Self {
         Self {
             stores: Stores::of(guest),
             environment: guest.environment.clone(),
+            label,
             #[cfg(feature = "services")]
             network: Network::of(guest),
         }
@@ -52,7 +55,7 @@ impl Backends {
             #[cfg(feature = "services")]
             Some(Container::S3(s3)) if s3.exists().await? => Ok(Container::S3(s3)),
             Some(_) => Err(Error::NoSuchContainer(name)),
-            None => self.on_volume(name, VolumeContainer::existing).await.map(Container::Volume),
+            None => self.on_volume(&name, VolumeContainer::existing).await.map(|found| Container::named(found, name)),
         }
     }
 
@@ -60,7 +63,7 @@ impl Backends {
         match self.external(&name)? {
             #[cfg(feature = "services")]
             Some(Container::S3(s3)) => s3.create().await.map(|()| Container::S3(s3)),
-            _ => self.change(name, VolumeContainer::create).await.map(Container::Volume),
+            _ => self.change(&name, VolumeContainer::create).await.map(|created| Container::named(created, name)),
         }
     }
 
@@ -68,7 +71,7 @@ impl Backends {
         match self.external(&name)? {
             #[cfg(feature = "services")]
             Some(Container::S3(s3)) => s3.delete().await,
-            _ => self.change(name, VolumeContainer::delete).await,
+            _ => self.change(&name, VolumeContainer::delete).await,
         }
     }
 
@@ -96,35 +99,50 @@ impl Backends {
         })
     }
 
+    fn place(&self, name: &str) -> Place<'_> {
+        Place::find(&self.environment.variables, URL_VARIABLE, self.stores.clone(), self.label.as_deref(), name)
+    }
+
     /// Returns the container if the environment puts it in S3, whether or not it exists.
     fn external(&self, name: &str) -> Result<Option<Container>> {
-        let variables = &self.environment.variables;
-        let Some(setting) = Setting::find(variables, URL_VARIABLE, &self.stores, name) else { return Ok(None) };
+        let place = self.place(name);
+        let Some(setting) = place.server else { return Ok(None) };
         #[cfg(feature = "services")]
-        return S3Container::new(&setting, name, variables, self.network.clone(), self.stores.clone())
-            .map(|s3| Some(Container::S3(Arc::new(s3))));
+        {
+            let variables = &self.environment.variables;
+            let mut s3 = S3Container::new(&setting, &place.name, variables, self.network.clone(), place.stores)?;
+            name.clone_into(&mut s3.name);
+            Ok(Some(Container::S3(Arc::new(s3))))
+        }
         #[cfg(not(feature = "services"))]
         Err(io::Error::other(setting.unsupported()).into())
     }
 
     /// Creates or deletes a container. A refusal waits for the copies too: a retry may find the result of an unconfirmed
     /// attempt.
-    async fn change<T: Send + 'static>(&self, name: String, work: fn(&Stores, &str) -> Result<T>) -> Result<T> {
-        let is_volume = self.stores.volume(&name).is_some();
+    async fn change<T: Send + 'static>(&self, name: &str, work: fn(&Stores, &str) -> Result<T>) -> Result<T> {
+        let place = self.place(name);
+        let is_volume = place.stores.volume(&place.name).is_some();
         let result = self.on_volume(name, work).await;
         if !is_volume {
-            self.stores.confirm_default().await?;
+            place.stores.confirm_default().await?;
         }
         result
     }
 
-    async fn on_volume<T: Send + 'static>(&self, name: String, work: fn(&Stores, &str) -> Result<T>) -> Result<T> {
-        let stores = self.stores.clone();
+    async fn on_volume<T: Send + 'static>(&self, name: &str, work: fn(&Stores, &str) -> Result<T>) -> Result<T> {
+        let Place { stores, name, .. } = self.place(name);
         blocking(move || work(&stores, &name)).await
     }
 }
 
 impl Container {
+    /// The program sees the name that it opened, without a label.
+    fn named(mut volume: VolumeContainer, name: String) -> Self {
+        volume.name = name;
+        Self::Volume(volume)
+    }
+
     pub(super) fn name(&self) -> &str {
         match self {
             Self::Volume(volume) => &volume.name,

@@ -21,6 +21,7 @@ use super::container::{self, ObjectId, Part};
 use crate::calls::dropped;
 use crate::calls::items::Items;
 use crate::calls::{bytes_of, charge_arguments, turn};
+use crate::row::Label;
 use crate::stores::{Stores, blocking};
 
 pub(super) const INTERFACES: &[&str] =
@@ -72,8 +73,8 @@ fn reply<T>(result: Result<T, container::Error>) -> Reply<T> {
     Ok((result.map_err(Error::from),))
 }
 
-fn backends(access: &Accessor<Guest>) -> Backends {
-    access.with(|mut store| Backends::of(store.data_mut()))
+fn backends(access: &Accessor<Guest>, label: Label) -> Backends {
+    access.with(|mut store| Backends::of(store.data_mut(), label))
 }
 
 fn opened(access: &Accessor<Guest>, this: &Of) -> wasmtime::Result<Container> {
@@ -100,14 +101,17 @@ fn file_permit(access: &Accessor<Guest>) -> Result<FilePermit, Error> {
 pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     linker.instance("wasmcloud:blobstore/types@0.1.0")?;
     link_container(&mut linker.instance("wasmcloud:blobstore/container@0.1.0")?)?;
-    link_blobstore(&mut linker.instance("wasmcloud:blobstore/blobstore@0.1.0")?)
+    link_blobstore(&mut linker.instance("wasmcloud:blobstore/blobstore@0.1.0")?, None)
 }
 
-fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
+pub(super) fn link_blobstore(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
     for (function, is_new) in [("create-container", true), ("get-container", false)] {
+        let label = label.clone();
         l.func_wrap_concurrent(function, move |access, (name,): (String,)| {
+            let label = label.clone();
             Box::pin(async move {
-                let (_turn, backends) = (turn(access, name.len()).await?, backends(access));
+                let _turn = turn(access, name.len()).await?;
+                let backends = backends(access, label);
                 match if is_new { backends.create(name).await } else { backends.existing(name).await } {
                     Ok(found) => reply(Ok(access.with(|mut store| store.data_mut().table().push(found))?)),
                     Err(error) => reply::<Resource<Container>>(Err(error)),
@@ -115,28 +119,35 @@ fn link_blobstore(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
             })
         })?;
     }
-    l.func_wrap_concurrent("delete-container", |access, (name,): (String,)| {
+    let own = label.clone();
+    l.func_wrap_concurrent("delete-container", move |access, (name,): (String,)| {
+        let label = own.clone();
         Box::pin(async move {
             let _turn = turn(access, name.len()).await?;
-            reply(backends(access).delete(name).await)
+            reply(backends(access, label).delete(name).await)
         })
     })?;
-    l.func_wrap_concurrent("container-exists", |access, (name,): (String,)| {
+    let own = label.clone();
+    l.func_wrap_concurrent("container-exists", move |access, (name,): (String,)| {
+        let label = own.clone();
         Box::pin(async move {
             let _turn = turn(access, name.len()).await?;
-            reply(backends(access).exists(name).await)
+            reply(backends(access, label).exists(name).await)
         })
     })?;
-    l.func_wrap_concurrent("copy-object", |access, (from, to): (ObjectId, ObjectId)| {
+    let own = label.clone();
+    l.func_wrap_concurrent("copy-object", move |access, (from, to): (ObjectId, ObjectId)| {
+        let label = own.clone();
         Box::pin(async move {
             let _turn = turn(access, from.bytes() + to.bytes()).await?;
-            reply(backends(access).copy(from, to).await.map(drop))
+            reply(backends(access, label).copy(from, to).await.map(drop))
         })
     })?;
-    l.func_wrap_concurrent("move-object", |access, (from, to): (ObjectId, ObjectId)| {
+    l.func_wrap_concurrent("move-object", move |access, (from, to): (ObjectId, ObjectId)| {
+        let label = label.clone();
         Box::pin(async move {
             let _turn = turn(access, from.bytes() + to.bytes()).await?;
-            reply(backends(access).rename(from, to).await)
+            reply(backends(access, label).rename(from, to).await)
         })
     })
 }

@@ -52,7 +52,7 @@ pub(super) enum Swapped {
 impl Bucket {
     /// Opens the volume of this name, else the cluster's bucket if the Pod opts in, else one in the default store.
     pub(super) async fn open(stores: Arc<Stores>, shared: Option<Arc<Shared>>, name: String) -> Result<Self, Error> {
-        if let (None, Some(shared)) = (stores.volume(&name), shared) {
+        if let Some(shared) = shared.filter(|_| !stores.is_mounted(&name)) {
             if name.len() > stores::names::NAME_BYTES_MAX {
                 return Err(Error::NoSuchStore);
             }

@@ -73,7 +73,7 @@ pub(super) fn link_v2(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     l.resource("store", ResourceType::host::<Handle>(), dropped::<Handle>)?;
     l.func_wrap_async("[static]store.open", |mut store: Store<'_>, (label,): (String,)| {
         Box::new(async move {
-            match open(store.data(), label).await {
+            match open(store.data(), None, label).await {
                 Ok(bucket) => reply(Ok(store.data_mut().table().push(bucket)?)),
                 Err(error) => reply(Err(error)),
             }
@@ -102,7 +102,7 @@ pub(super) fn link_v3(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     l.func_wrap_concurrent("[static]store.open", |access, (label,): (String,)| {
         Box::pin(async move {
             let _turn = turn(access, label.len()).await?;
-            match access.with(|mut store| open(store.data_mut(), label)).await {
+            match access.with(|mut store| open(store.data_mut(), None, label)).await {
                 Ok(bucket) => reply(Ok(access.with(|mut store| store.data_mut().table().push(bucket))?)),
                 Err(error) => reply(Err(error)),
             }
@@ -169,7 +169,7 @@ pub(super) fn link_unversioned(linker: &mut Linker<Guest>) -> wasmtime::Result<(
     let mut l = linker.instance(UNVERSIONED)?;
     l.func_wrap_async("open", |mut store: Store<'_>, (label,): (String,)| {
         Box::new(async move {
-            Ok((match open(store.data(), label).await {
+            Ok((match open(store.data(), None, label).await {
                 Ok(Handle { bucket, .. }) => Ok(store.data_mut().table().push(Numbered(bucket))?.rep()),
                 Err(error) => Err(UnversionedError::from(error)),
             },))

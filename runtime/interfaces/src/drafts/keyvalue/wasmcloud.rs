@@ -8,12 +8,15 @@ use super::listing::{Cursor, KEYS_MAX, Query};
 use super::{Handle, KeysDraft2, Of, bucket_of, list, open};
 use crate::calls::dropped;
 use crate::calls::{bytes_of, turn};
+use crate::row::Label;
+
+pub(super) const STORE: &str = "wasmcloud:keyvalue/store@0.2.0";
 
 pub(super) const INTERFACES: &[&str] = &[
     "wasmcloud:keyvalue/atomics@0.2.0",
     "wasmcloud:keyvalue/batch@0.2.0",
     "wasmcloud:keyvalue/cas@0.2.0",
-    "wasmcloud:keyvalue/store@0.2.0",
+    STORE,
     "wasmcloud:keyvalue/types@0.2.0",
 ];
 
@@ -103,21 +106,26 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
     link_types(&mut linker.instance("wasmcloud:keyvalue/types@0.2.0")?)?;
     link_batch(&mut linker.instance("wasmcloud:keyvalue/batch@0.2.0")?)?;
     link_cas(&mut linker.instance("wasmcloud:keyvalue/cas@0.2.0")?)?;
-    linker.instance("wasmcloud:keyvalue/store@0.2.0")?.func_wrap_concurrent("open", |access, (name,): (String,)| {
-        Box::pin(async move {
-            let _turn = turn(access, name.len()).await?;
-            match access.with(|mut store| open(store.data_mut(), name)).await {
-                Ok(bucket) => reply(Ok(access.with(|mut store| store.data_mut().table().push(bucket))?)),
-                Err(error) => reply(Err(error)),
-            }
-        })
-    })?;
+    link_store(&mut linker.instance(STORE)?, None)?;
     let mut atomics = linker.instance("wasmcloud:keyvalue/atomics@0.2.0")?;
     atomics.func_wrap_concurrent("increment", |access, (this, key, delta): (Of, String, i64)| {
         let add = move |old: i64| old.checked_add(delta);
         Box::pin(async move {
             let _turn = turn(access, key.len()).await?;
             reply(bucket_of(access, &this)?.increment(key, add).await)
+        })
+    })
+}
+
+pub(super) fn link_store(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    l.func_wrap_concurrent("open", move |access, (name,): (String,)| {
+        let label = label.clone();
+        Box::pin(async move {
+            let _turn = turn(access, name.len()).await?;
+            match access.with(|mut store| open(store.data_mut(), label.as_deref(), name)).await {
+                Ok(bucket) => reply(Ok(access.with(|mut store| store.data_mut().table().push(bucket))?)),
+                Err(error) => reply(Err(error)),
+            }
         })
     })
 }

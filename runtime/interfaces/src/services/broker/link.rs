@@ -13,7 +13,7 @@ pub(crate) fn define<P, T, R, W>(
     instance: &mut LinkerInstance<'_, Guest>,
     name: &str,
     wasi: Wasi,
-    start: impl Fn(&mut Guest, P) -> wasmtime::Result<W> + Copy + Send + Sync + 'static,
+    start: impl Fn(&mut Guest, P) -> wasmtime::Result<W> + Clone + Send + Sync + 'static,
     finish: fn(&mut Guest, T) -> wasmtime::Result<R>,
 ) -> wasmtime::Result<()>
 where
@@ -25,6 +25,7 @@ where
     let start = move |guest: &mut Guest, params| start(guest, params).map(|work| Box::pin(work) as Work<T>);
     match wasi {
         Wasi::P2 => instance.func_wrap_async(name, move |mut store, params| {
+            let start = start.clone();
             Box::new(async move {
                 let work = start(store.data_mut(), params)?;
                 let done = work.await;
@@ -32,6 +33,7 @@ where
             })
         }),
         Wasi::P3 => instance.func_wrap_concurrent(name, move |accessor, params| {
+            let start = start.clone();
             Box::pin(async move {
                 let work = accessor.with(|mut access| start(access.data_mut(), params))?;
                 let done = work.await;

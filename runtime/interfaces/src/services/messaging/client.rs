@@ -1,9 +1,11 @@
 //! A container's messaging client, over NATS or inside the cluster.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use dhow_host::{Notes, Services, Template};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::hub::Hub;
@@ -13,7 +15,9 @@ use super::settings::{Settings, variable};
 use super::subject::is_subject;
 use super::{Failure, PORT};
 use crate::events::{Event, Source};
+use crate::row::Label;
 use crate::services::broker::Budget;
+use crate::stores::external::variable_for;
 
 /// The variable that names a NATS server.
 const NATS_URL: &str = "NATS_URL";
@@ -31,20 +35,33 @@ enum Backend {
     Cluster(Arc<Hub>),
 }
 
+/// A container's clients by their labels.
+#[derive(Default)]
+struct Clients(Mutex<BTreeMap<Label, Arc<Client>>>);
+
 impl Client {
-    /// The client of this container.
-    pub(super) fn of(services: &Services, variables: &[(String, String)]) -> Arc<Self> {
-        let budget = Budget::of(services);
-        services.state.get_or_init(|| {
-            let backend = match variable(variables, NATS_URL) {
-                // Its manifest could not restrict it.
-                _ if services.dialer.grants.is_spin() => Err("Spin components cannot use messaging".to_owned()),
-                Some(address) => (Nats::new(address, services.dialer.clone()).map(|nats| Backend::Nats(nats.into())))
-                    .map_err(|error| format!("`{NATS_URL}` is invalid: {error}")),
-                None => Ok(Backend::Cluster(Hub::of(&services.dialer.net, &services.memory))),
-            };
-            Self { backend, budget }
-        })
+    /// The client of this container for a label.
+    pub(super) fn of(services: &Services, variables: &[(String, String)], label: &Label) -> Arc<Self> {
+        let clients = services.state.get_or_init(Clients::default);
+        let create = || Arc::new(Self::new(services, variables, label));
+        clients.0.lock().entry(label.clone()).or_insert_with(create).clone()
+    }
+
+    fn new(services: &Services, variables: &[(String, String)], label: &Label) -> Self {
+        let name = label.as_ref().map_or_else(|| NATS_URL.to_owned(), |label| variable_for(NATS_URL, label));
+        let backend = match variable(variables, &name) {
+            // Its manifest could not restrict it.
+            _ if services.dialer.grants.is_spin() => Err("Spin components cannot use messaging".to_owned()),
+            Some(address) => (Nats::new(address, services.dialer.clone()).map(|nats| Backend::Nats(nats.into())))
+                .map_err(|error| format!("`{name}` is invalid: {error}")),
+            // Messages for one broker must not reach the subscribers of another.
+            None if label.is_some() && !variables.iter().any(|(key, _)| *key == name) => Err(format!(
+                "no broker is configured: set `{name}` to the URL of a NATS server, or to an empty value for delivery \
+                 without a broker"
+            )),
+            None => Ok(Backend::Cluster(Hub::of(&services.dialer.net, &services.memory))),
+        };
+        Self { backend, budget: Budget::of(services) }
     }
 
     fn backend(&self) -> Result<&Backend, Failure> {
@@ -103,7 +120,7 @@ pub(crate) async fn subscribe(template: &Template, log: Notes) -> Result<Option<
     }
     let name = format!("subscription `{}`", subscription.patterns.join(","));
     let (queue, events) = Queue::new(template.memory(), log.clone());
-    Ok(Some(match Client::of(template.services(), variables).backend.as_ref()? {
+    Ok(Some(match Client::of(template.services(), variables, &None).backend.as_ref()? {
         Backend::Nats(nats) => {
             let (nats, queue, name) = (nats.clone(), Arc::new(queue), format!("{name} at {}", nats.endpoint));
             let connection = nats.subscribe(&subscription, &queue).await;

@@ -7,14 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use dhow_host::{Guest, Wasi};
 use tokio::sync::oneshot;
-use wasmtime::component::{Accessor, ComponentType, Lift, Linker, Lower};
+use wasmtime::component::{Accessor, ComponentType, Lift, Linker, LinkerInstance, Lower};
 use wasmtime::component::{Source, StreamConsumer, StreamReader, StreamResult};
 use wasmtime::{AsContextMut, StoreContextMut};
 
 use super::client::{Client, address};
 use super::{Failure, MESSAGE_BYTES_MAX, client_of};
 use crate::events::{Event, Export, Kind, call_concurrent, typecheck};
-use crate::row::Row;
+use crate::row::{Label, LabeledRow, Row};
 use crate::services::broker::Charge;
 
 const TYPES: &str = "wasmcloud:messaging/types@0.3.0";
@@ -24,6 +24,7 @@ const CONSUMER: &str = "wasmcloud:messaging/consumer@0.3.0";
 const REQUEST_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
 pub(super) const ROW: Row = Row { names: &[TYPES, CONSUMER], wasi: Wasi::P3, add_to_linker };
+pub(super) const LABELED_ROW: LabeledRow = LabeledRow { name: CONSUMER, link: link_consumer };
 
 pub(super) const EXPORT: Export = Export {
     kind: Kind::Messaging,
@@ -103,10 +104,15 @@ impl From<Failure> for Error {
 
 fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     linker.instance(TYPES)?;
-    let mut l = linker.instance(CONSUMER)?;
-    l.func_wrap_concurrent("publish", |accessor, (message,): (Message,)| {
+    link_consumer(&mut linker.instance(CONSUMER)?, None)
+}
+
+fn link_consumer(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    let own = label.clone();
+    l.func_wrap_concurrent("publish", move |accessor, (message,): (Message,)| {
+        let label = own.clone();
         Box::pin(async move {
-            let client = accessor.with(|mut access| client_of(access.data_mut()));
+            let client = accessor.with(|mut access| client_of(access.data_mut(), &label));
             let result = match collect(accessor, &client, message).await? {
                 Ok(message) => client.publish(&message).await,
                 Err(failure) => Err(failure),
@@ -114,9 +120,10 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
             Ok((result.map_err(Error::from),))
         })
     })?;
-    l.func_wrap_concurrent("request", |accessor, (subject, body, timeout_ms): (_, _, Option<u32>)| {
+    l.func_wrap_concurrent("request", move |accessor, (subject, body, timeout_ms): (_, _, Option<u32>)| {
+        let label = label.clone();
         Box::pin(async move {
-            let client = accessor.with(|mut access| client_of(access.data_mut()));
+            let client = accessor.with(|mut access| client_of(access.data_mut(), &label));
             let wait = timeout_ms.map_or(REQUEST_TIMEOUT_DEFAULT, |ms| Duration::from_millis(ms.into()));
             let result = match collect(accessor, &client, Message { subject, body, reply_to: None }).await? {
                 Ok(message) => client.request(message, wait).await,

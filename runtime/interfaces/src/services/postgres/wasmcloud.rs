@@ -4,19 +4,29 @@
 mod convert;
 mod types;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use dhow_host::Guest;
 use parking_lot::Mutex;
-use wasmtime::component::{Accessor, Linker};
+use wasmtime::component::{Accessor, Linker, LinkerInstance};
 
 use self::convert::Values;
 use self::types::{Entry, ExecFailure, Failure, PrepareFailure, QueryFailure, Value};
 use super::address::Address;
 use super::connection::Connection;
+use crate::row::{Label, LabeledRow};
 use crate::services::sql::rows::Rows;
 use crate::services::sql::session::Session;
 use crate::services::sql::{Caller, Error, Statement, link, parse_address, variable, within};
+use crate::stores::external::variable_for;
+
+pub(crate) const LABELED_ROWS: &[LabeledRow] = &[
+    LabeledRow { name: "wasmcloud:postgres/query@0.1.1-draft", link: link_blocking_query },
+    LabeledRow { name: "wasmcloud:postgres/prepared@0.1.1-draft", link: link_blocking_prepared },
+    LabeledRow { name: "wasmcloud:postgres/query@0.2.0", link: link_query },
+    LabeledRow { name: "wasmcloud:postgres/prepared@0.2.0", link: link_prepared },
+];
 
 const ADDRESS_VARIABLE: &str = "DATABASE_URL";
 /// A statement's token is its text behind this prefix. Tokens thus need no memory, and are valid in every instance.
@@ -25,6 +35,10 @@ const TOKEN_PREFIX: &str = "prepared:";
 /// The session on which an instance has begun a transaction. Its calls use it until the transaction ends.
 #[derive(Default)]
 struct OpenTransaction(Mutex<Option<Arc<Session<Connection>>>>);
+
+/// An instance's transactions by the addresses of their databases, so that labels of one database share a transaction.
+#[derive(Default)]
+struct Transactions(Mutex<BTreeMap<String, Arc<OpenTransaction>>>);
 
 /// One call of a guest.
 struct Call {
@@ -40,22 +54,35 @@ struct Started {
 }
 
 pub(super) fn add_blocking_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
-    let mut query = linker.instance("wasmcloud:postgres/query@0.1.1-draft")?;
-    query.func_wrap_async("query", |store, (sql, parameters): (String, Vec<Value>)| {
-        let call = Call::of(store.data());
+    link_blocking_query(&mut linker.instance("wasmcloud:postgres/query@0.1.1-draft")?, None)?;
+    link_blocking_prepared(&mut linker.instance("wasmcloud:postgres/prepared@0.1.1-draft")?, None)
+}
+
+pub(super) fn add_async_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+    link_query(&mut linker.instance("wasmcloud:postgres/query@0.2.0")?, None)?;
+    link_prepared(&mut linker.instance("wasmcloud:postgres/prepared@0.2.0")?, None)
+}
+
+fn link_blocking_query(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    let own = label.clone();
+    l.func_wrap_async("query", move |store, (sql, parameters): (String, Vec<Value>)| {
+        let call = Call::of(store.data(), &own);
         Box::new(async move { Ok((call.collect(sql, parameters).await.map_err(QueryFailure::from),)) })
     })?;
-    query.func_wrap_async("query-batch", |store, (sql,): (String,)| {
-        let call = Call::of(store.data());
+    l.func_wrap_async("query-batch", move |store, (sql,): (String,)| {
+        let call = Call::of(store.data(), &label);
         Box::new(async move { Ok((call.run_batch(sql).await.map_err(QueryFailure::from),)) })
-    })?;
-    let mut prepared = linker.instance("wasmcloud:postgres/prepared@0.1.1-draft")?;
-    prepared.func_wrap_async("prepare", |store, (sql,): (String,)| {
-        let call = Call::of(store.data());
+    })
+}
+
+fn link_blocking_prepared(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    let own = label.clone();
+    l.func_wrap_async("prepare", move |store, (sql,): (String,)| {
+        let call = Call::of(store.data(), &own);
         Box::new(async move { Ok((call.prepare(sql).await.map_err(|e| PrepareFailure::Unexpected(e.to_string())),)) })
     })?;
-    prepared.func_wrap_async("exec", |store, (token, parameters): (String, Vec<Value>)| {
-        let call = Call::of(store.data());
+    l.func_wrap_async("exec", move |store, (token, parameters): (String, Vec<Value>)| {
+        let call = Call::of(store.data(), &label);
         Box::new(async move {
             let Some(sql) = statement_of(token) else { return Ok((Err(ExecFailure::UnknownStatement),)) };
             Ok((call.execute(sql, parameters).await.map_err(|error| ExecFailure::Query(error.into())),))
@@ -63,32 +90,40 @@ pub(super) fn add_blocking_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Re
     })
 }
 
-pub(super) fn add_async_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
-    fn call(accessor: &Accessor<Guest>) -> Call {
-        accessor.with(|mut access| Call::of(access.data_mut()))
-    }
-    let mut query = linker.instance("wasmcloud:postgres/query@0.2.0")?;
-    query.func_wrap_concurrent("query", |accessor, (sql, parameters): (String, Vec<Value>)| {
+fn link_query(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    let own = label.clone();
+    l.func_wrap_concurrent("query", move |accessor, (sql, parameters): (String, Vec<Value>)| {
+        let label = own.clone();
         Box::pin(async move {
-            Ok((match call(accessor).query(sql, parameters).await {
+            Ok((match call(accessor, &label).query(sql, parameters).await {
                 Ok((_started, rows)) => Ok(rows.stream::<Failure>(accessor).await?),
                 Err(error) => Err(Failure::from(error)),
             },))
         })
     })?;
-    query.func_wrap_concurrent("query-batch", |accessor, (sql,): (String,)| {
-        Box::pin(async move { Ok((call(accessor).run_batch(sql).await.map_err(Failure::from),)) })
+    l.func_wrap_concurrent("query-batch", move |accessor, (sql,): (String,)| {
+        let label = label.clone();
+        Box::pin(async move { Ok((call(accessor, &label).run_batch(sql).await.map_err(Failure::from),)) })
+    })
+}
+
+fn link_prepared(l: &mut LinkerInstance<'_, Guest>, label: Label) -> wasmtime::Result<()> {
+    let own = label.clone();
+    l.func_wrap_concurrent("prepare", move |accessor, (sql,): (String,)| {
+        let label = own.clone();
+        Box::pin(async move { Ok((call(accessor, &label).prepare(sql).await.map_err(Failure::from),)) })
     })?;
-    let mut prepared = linker.instance("wasmcloud:postgres/prepared@0.2.0")?;
-    prepared.func_wrap_concurrent("prepare", |accessor, (sql,): (String,)| {
-        Box::pin(async move { Ok((call(accessor).prepare(sql).await.map_err(Failure::from),)) })
-    })?;
-    prepared.func_wrap_concurrent("exec", |accessor, (token, parameters): (String, Vec<Value>)| {
+    l.func_wrap_concurrent("exec", move |accessor, (token, parameters): (String, Vec<Value>)| {
+        let label = label.clone();
         Box::pin(async move {
             let Some(sql) = statement_of(token) else { return Ok((Err(Failure::UnknownStatement),)) };
-            Ok((call(accessor).execute(sql, parameters).await.map_err(Failure::from),))
+            Ok((call(accessor, &label).execute(sql, parameters).await.map_err(Failure::from),))
         })
     })
+}
+
+fn call(accessor: &Accessor<Guest>, label: &Label) -> Call {
+    accessor.with(|mut access| Call::of(access.data_mut(), label))
 }
 
 fn statement_of(token: String) -> Option<String> {
@@ -96,13 +131,18 @@ fn statement_of(token: String) -> Option<String> {
 }
 
 impl Call {
-    fn of(guest: &Guest) -> Self {
-        let missing =
-            || Error::Connection(format!("no database is configured: set {ADDRESS_VARIABLE} in the container"));
+    /// A label never falls back to the default database, for which its statements were not written.
+    fn of(guest: &Guest, label: &Label) -> Self {
+        let name =
+            label.as_ref().map_or_else(|| ADDRESS_VARIABLE.to_owned(), |label| variable_for(ADDRESS_VARIABLE, label));
+        let missing = || Error::Connection(format!("no database is configured: set {name} in the container"));
+        let address = variable(guest, &name);
+        let transactions = guest.state.get_or_init(Transactions::default);
+        let transaction = transactions.0.lock().entry(address.unwrap_or_default().to_owned()).or_default().clone();
         Self {
             caller: Caller::of(guest),
-            address: variable(guest, ADDRESS_VARIABLE).ok_or_else(missing).and_then(parse_address::<Connection>),
-            transaction: guest.state.get_or_init(OpenTransaction::default),
+            address: address.ok_or_else(missing).and_then(parse_address::<Connection>),
+            transaction,
         }
     }
 
