@@ -1,5 +1,6 @@
 // Runs each script in `cases` on Node.js and in a Pod. It must print `ok` and exit by itself with status 0.
 // `NAME.dhow.js` runs only in the Pod, and so do the rows of `commands.json`.
+// `cases/support/comparison.js` runs on both, and each checks the other's results.
 //
 // Usage: DHOW_NODE_RUNTIME=FOLDER node run-cases.mjs [PREFIX...]
 
@@ -26,6 +27,7 @@ const commands = prefixes.some((it) => "commands".startsWith(it))
       fs.readFileSync(new URL("commands.json", import.meta.url), "utf8"),
     )
   : [];
+const compares = prefixes.some((it) => "crypto".startsWith(it));
 assert.notEqual(cases.length + commands.length, 0, "no case matches");
 
 const folder = fs.mkdtempSync(path.join(os.tmpdir(), "cases-"));
@@ -65,11 +67,12 @@ await eventually(() => {
 for (const { args, code, output } of commands) {
   report(
     `node ${args.join(" ")}`,
-    run("dhow", "exec", name, "--", "node", ...args),
+    run(["dhow", "exec", name, "--", "node", ...args]),
     code,
     output ?? "",
   );
 }
+if (compares) compareCrypto();
 dhow("delete", "pod", name);
 
 for (const [index, file] of cases.entries()) {
@@ -82,7 +85,25 @@ for (const [index, file] of cases.entries()) {
     }),
   );
   if (!file.includes(".dhow."))
-    report(`${file} on Node.js`, run(process.execPath, file));
+    report(`${file} on Node.js`, run([process.execPath, file]));
+}
+
+function compareCrypto() {
+  const script = "support/comparison.js";
+  const pod = ["dhow", "exec", "-i", name, "--", "node", script];
+  const native = [process.execPath, script];
+  let record = "{}";
+  for (const [maker, checker, title] of [
+    [pod, native, "Node.js checks the crypto of a Pod"],
+    [native, pod, "a Pod checks the crypto of Node.js"],
+  ]) {
+    const made = run([...maker, "make"], record);
+    record = made.stdout;
+    report(
+      title,
+      made.status === 0 ? run([...checker, "check"], record) : made,
+    );
+  }
 }
 
 /**
@@ -110,15 +131,17 @@ async function runPod(name, spec) {
 }
 
 /**
- * @param {string} program
- * @param {...string} args
+ * @param {string[]} command
+ * @param {string} [input]
  */
-function run(program, ...args) {
+function run([program, ...args], input) {
   const { status, stdout, stderr } = spawnSync(program, args, {
     cwd: app,
+    input,
+    encoding: "utf8",
     timeout: CASE_SECONDS_MAX * 1000,
   });
-  return { status, output: `${stdout}${stderr}` };
+  return { status, stdout, output: `${stdout}${stderr}` };
 }
 
 /**

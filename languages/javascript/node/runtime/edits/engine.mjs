@@ -211,6 +211,24 @@ export default [
     replace: [[/if .*\n.*stack setter expects a string.*/, ""]],
   },
   {
+    reason: "`src/realm.rs` gives a context of `vm` its own global object.",
+    test: "vm.js",
+    file,
+    replace: [
+      [/^ +JSValue global_obj;/m, "$& JSObject *var_holder;"],
+      [
+        /(int JS_DefineGlobalVar\(.*?p = )(JS_VALUE_GET_OBJ\(ctx->global_obj\))/s,
+        "$1ctx->var_holder ?: $2",
+      ],
+      [
+        /$/,
+        `JSContext *JS_GetFunctionContext(JSContext *ctx, JSValueConst f) { return JS_GetFunctionRealm(ctx, f); }
+         void JS_ReplaceGlobalObject(JSContext *ctx, JSValueConst v) {
+           ctx->var_holder = JS_VALUE_GET_OBJ(ctx->global_obj); set_value(ctx, &ctx->global_obj, js_dup(v)); }`,
+      ],
+    ],
+  },
+  {
     reason:
       "`AsyncLocalStorage` needs a job to run in the context in which `then` or `await` asked for it.",
     test: "context.mjs",

@@ -66,21 +66,4 @@ export default [
     file: `${builtin}/internal/streams/add-abort-signal.js`,
     replace: [[/undefined, \{ cause: signal\.reason \}/g, "signal.reason"]],
   },
-  {
-    reason:
-      "Express makes a hash for each answer, and does not use it as a stream.",
-    test: "events.js",
-    file: `${builtin}/web-crypto.js`,
-    replace: [
-      [
-        /^/,
-        'import LazyTransform from "ext:deno_node/internal/streams/lazy_transform.js";',
-      ],
-      [
-        /(?=Transform\.call\(this, options\);\s*\}\s*Object\.setPrototypeOf\(H(?:ash|mac)\.)/g,
-        "Lazy",
-      ],
-      [/setPrototypeOf\(H(?:ash|mac)\.prototype, /g, "$&Lazy"],
-    ],
-  },
 ];

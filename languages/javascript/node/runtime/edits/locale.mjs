@@ -19,6 +19,17 @@ export default [
     ],
   },
   {
+    reason: "The engine reads impossible dates, so `Date` asks `src/dates.rs`.",
+    test: "engine.js",
+    file: "rquickjs-sys/quickjs/quickjs.c",
+    replace: [
+      [
+        /^static JSValue js_Date_parse\([^;{]*\{/m,
+        "JSValue (*js_parse_date)(JSContext *, JSValueConst); $& if (js_parse_date) return js_parse_date(ctx, argv[0]);",
+      ],
+    ],
+  },
+  {
     reason: "`TZ` selects the local time zone, also when the program sets it.",
     test: "modules.js",
     file: "wasm-rquickjs/skeleton/src/builtin/process.js",

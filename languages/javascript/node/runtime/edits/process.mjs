@@ -80,7 +80,7 @@ export default [
   },
   {
     reason:
-      "A captured trace must begin with the caller, by which libraries find their user's file.",
+      "A captured trace must begin with the caller, by which libraries find their user's file. Its frames need a prototype, and `vm` needs its hook.",
     test: "engine.js",
     file: `${builtin}/internal/errors.js`,
     replace: [
@@ -88,6 +88,9 @@ export default [
         "= captureCallSites(targetObject, constructorOpt",
         "$& ?? captureStackTrace",
       ],
+      [/^/, `import { CallSite } from "${ours}/frames";`],
+      [/return (_makeCallSite\([^)]*\))/, "return new CallSite($1)"],
+      ["function _dispatchPrepareStackTrace", "export $&"],
     ],
   },
 ];

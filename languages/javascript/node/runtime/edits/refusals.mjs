@@ -45,8 +45,12 @@ export default [
     replace: [
       IMPORT,
       [
-        /export function (freemem|totalmem|setPriority)\(.*?\{/g,
-        "$& throw unsupported('os.$1');",
+        /export function setPriority\(.*?\{/,
+        "$& throw unsupported('os.setPriority');",
+      ],
+      [
+        /export function (freemem|totalmem)\(.*?\{/g,
+        "$& return own('process/memory').$1();",
       ],
       [
         "return hostname_native()",
@@ -134,20 +138,6 @@ export default [
     ],
   },
   {
-    reason: "`vm` ignored the options that restrict a script.",
-    test: "refusals.dhow.js",
-    file: `${builtin}/vm.js`,
-    replace: [
-      IMPORT,
-      [
-        /^function (validateOptionsObject|validateVmRunOptions)\(options\) \{/gm,
-        `$&
-        if (options?.timeout !== undefined || (options?.codeGeneration ?? options?.contextCodeGeneration)?.strings === false)
-          throw unsupported('vm with a timeout or without code generation');`,
-      ],
-    ],
-  },
-  {
     reason:
       "The constants of `http2` were undefined, and programs use them for the statuses of HTTP/1.",
     test: "modules.js",
@@ -163,7 +153,7 @@ export default [
   },
   {
     reason:
-      "An ES module could not even load if it imported one of the missing functions of `util`.",
+      "An ES module could not even load if it imported one of the missing functions of `util`, which also recognized no key.",
     test: "modules.js",
     file: `${builtin}/util.js`,
     replace: [
@@ -174,6 +164,12 @@ export default [
       export const getSystemErrorName = (errno) => own('deno/errno').getSystemErrorName(errno);
       $& debug, getSystemErrorName,`,
       ],
+      [
+        /^/,
+        `import { isCryptoKey, isKeyObject } from '${ours}/crypto/brands';`,
+      ],
+      [/(is(?:CryptoKey|KeyObject)): function .*\}/g, "$1"],
+      [/= _isKeyObjectLike\(/g, "= isKeyObject("],
     ],
   },
   {

@@ -10,16 +10,6 @@ export default [
   },
   {
     reason:
-      "With constants that are zero, `secureOptions` would forbid nothing.",
-    test: "tls.js",
-    file: "wasm-rquickjs/skeleton/src/builtin/web-crypto.js",
-    replace: [
-      ["SSL_OP_NO_TLSv1_2: 0", "SSL_OP_NO_TLSv1_2: 1 << 27"],
-      ["SSL_OP_NO_TLSv1_3: 0", "SSL_OP_NO_TLSv1_3: 1 << 29"],
-    ],
-  },
-  {
-    reason:
       "What a proxy sends after its answer must not pass for the server's data. `tls` itself adds the extra roots.",
     test: "tls.dhow.js",
     file: "deno_node/polyfills/https.ts",

@@ -6,6 +6,7 @@ import "./intl/methods.js";
 import { KeepingRef } from "./weak.js";
 
 const LAZY = {
+  "crypto/web/index": ["crypto", "Crypto", "CryptoKey", "SubtleCrypto"],
   "intl/index": ["Intl"],
   "node:perf_hooks": ["PerformanceEntry", "PerformanceObserver"],
   "node:worker_threads": ["MessageChannel", "MessagePort"],

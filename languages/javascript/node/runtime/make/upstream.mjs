@@ -20,7 +20,7 @@ export function modules(sources) {
     sources.original(`${SOURCE}/builtin/mod.rs`),
   ).matchAll(entry))
     if (
-      !/golem|websocket|^(base64-js|formdata-node|ieee754|web-streams-polyfill)$/.test(
+      !/golem|web_crypto|websocket|^(base64-js|formdata-node|ieee754|web-streams-polyfill)$/.test(
         name,
       )
     )
@@ -51,7 +51,9 @@ export function globals(sources) {
     ...parts
       .filter(
         (name) =>
-          !/^(base64|http|intl|module|websocket|worker_threads)::/.test(name),
+          !/^(base64|http|intl|module|web_crypto|websocket|worker_threads)::/.test(
+            name,
+          ),
       )
       .map((name) => constant(sources, `builtin::${name}`)),
     "import 'node:module'; import '__wasm_rquickjs_builtin/dhow/globals';",

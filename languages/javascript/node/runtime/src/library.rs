@@ -11,6 +11,8 @@ const FOLDER: &str = "/usr/lib/node";
 const NATIVE: &[(&str, Declare)] = &[
     ("brotli", |ctx, name| Module::declare_def::<crate::brotli::js_native, _>(ctx, name)),
     ("bytes", |ctx, name| Module::declare_def::<crate::bytes::js_native, _>(ctx, name)),
+    ("crypto", |ctx, name| Module::declare_def::<crate::crypto::js_native, _>(ctx, name)),
+    ("realm", |ctx, name| Module::declare_def::<crate::realm::js_native, _>(ctx, name)),
     ("files", |ctx, name| Module::declare_def::<crate::files::js_native, _>(ctx, name)),
     ("zlib", |ctx, name| Module::declare_def::<crate::zlib::js_native, _>(ctx, name)),
     ("zones", |ctx, name| Module::declare_def::<crate::zones::js_native, _>(ctx, name)),

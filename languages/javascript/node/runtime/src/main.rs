@@ -2,6 +2,8 @@
 
 mod brotli;
 mod bytes;
+mod crypto;
+mod dates;
 mod engine;
 mod event_loop;
 mod files;
@@ -9,6 +11,7 @@ mod library;
 mod llhttp;
 mod owned;
 mod password;
+mod realm;
 mod sqlite;
 mod tcp;
 mod tls;
@@ -22,6 +25,7 @@ fn main() {
         std::process::exit(1);
     }
     library::install();
+    dates::install();
     if let Some(folder) = wasip2::cli::environment::initial_cwd().or_else(|| std::env::var("PWD").ok())
         && let Err(err) = std::env::set_current_dir(&folder)
     {

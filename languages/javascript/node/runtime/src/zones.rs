@@ -26,7 +26,7 @@ extern "C" fn behind(time_ms: i64) -> i32 {
 }
 
 /// The same for a local time. One that a transition skips or repeats has the offset from before it.
-extern "C" fn behind_of_local(local_ms: i64) -> i32 {
+pub extern "C" fn behind_of_local(local_ms: i64) -> i32 {
     let [before, after] = [-DAY_MS, DAY_MS].map(|it| behind(local_ms.saturating_add(it)));
     let fits = |minutes: i32| behind(local_ms.saturating_add(i64::from(minutes) * 60_000)) == minutes;
     if !fits(before) && fits(after) { after } else { before }

@@ -1,5 +1,9 @@
+// How programs call `crypto`. `support/comparison.js` has the algorithms.
+
 const assert = require("node:assert/strict");
 const crypto = require("node:crypto");
+const { pipeline } = require("node:stream/promises");
+const { promisify, types } = require("node:util");
 
 const { subtle } = crypto;
 const message = Buffer.from("message");
@@ -137,7 +141,55 @@ async function secrets() {
   );
 }
 
+/** Each call reads its arguments before it returns. */
+async function reusedBuffers() {
+  const { privateKey, publicKey } = crypto.generateKeyPairSync("ec", {
+    namedCurve: "P-384",
+  });
+  const buffer = Buffer.from("mes");
+  const signer = crypto.createSign("sha256").update(buffer);
+  signer.update(buffer.fill("sag")).update("e");
+  const signature = signer.sign(privateKey);
+  assert.ok(crypto.verify(null, message, publicKey, signature));
+
+  const forged = Buffer.from("massage");
+  const verifier = crypto.createVerify("sha256").update(forged);
+  const later = promisify(crypto.verify)(
+    "sha256",
+    forged,
+    publicKey,
+    signature,
+  );
+  const secret = crypto.createSecretKey(forged);
+  message.copy(forged);
+  assert.equal(verifier.verify(publicKey, signature), false);
+  assert.equal(await later, false);
+  assert.equal(`${secret.export()}`, "massage");
+}
+
+async function objects() {
+  const hash = crypto.createHash("md5");
+  await pipeline([message], hash);
+  assert.equal(hash.digest("hex"), "78e731027d8fd50ed642340b7c9a63b3");
+  assert.throws(() => hash.update(""), { code: "ERR_CRYPTO_HASH_FINALIZED" });
+
+  const { privateKey } = await promisify(crypto.generateKeyPair)("ed25519");
+  assert.ok(types.isKeyObject(privateKey));
+  assert.throws(() => crypto.createPrivateKey(privateKey), TypeError);
+  assert.notDeepEqual(crypto.createSecretKey("a"), crypto.createSecretKey("b"));
+  assert.notDeepEqual(
+    privateKey,
+    crypto.generateKeyPairSync("ed25519").privateKey,
+  );
+
+  assert.match(crypto.randomUUID(), /^\w{8}-\w{4}-4\w{3}-[89ab]\w{3}-\w{12}$/);
+  const filled = crypto.randomFillSync(new Uint32Array(10), 1, 8);
+  assert.ok(filled[0] === 0 && filled[9] === 0 && filled.some(Boolean));
+  assert.equal(crypto.randomInt(-3, -2), -3);
+}
+
 (async () => {
-  for (const test of [encodings, signatures, secrets]) await test();
+  for (const test of [encodings, signatures, secrets, reusedBuffers, objects])
+    await test();
   console.log("ok");
 })();

@@ -1,4 +1,4 @@
-// Deep recursion, JSON, maps, legacy features of V8, and stack traces.
+// Deep recursion, JSON, maps, legacy features of V8, dates, and stack traces.
 
 const assert = require("node:assert/strict");
 
@@ -101,7 +101,9 @@ function capture(above) {
   Error.captureStackTrace(holder, above);
   const [site] = holder.stack;
   Error.prepareStackTrace = prepareStackTrace;
-  return [site.getFunctionName(), site.getFileName()];
+  // As `source-map-support` does.
+  const { getFunctionName, getFileName } = Object.getPrototypeOf(site);
+  return [getFunctionName.call(site), getFileName.call(site)];
 }
 const caller = () => [...capture(capture)];
 assert.deepEqual(capture(), ["capture", __filename]);
@@ -110,6 +112,26 @@ assert.match(
   new TypeError("text").stack,
   /^TypeError: text\n {4}at .*engine\.js:\d+:\d+/,
 );
+
+process.env.TZ = "UTC";
+for (const [text, expected] of Object.entries({
+  "2026-03-32 10:00": null,
+  "0000-00-00 00:00:00": null,
+  "2026-13-01": null,
+  "2026-03-01 10:60": null,
+  "2026-03-01T24:00:01Z": null,
+  "13/13/2026": null,
+  "1 March 2026 13:00 PM": null,
+  "2026-03-01 10:00 or so": null,
+  "2026-02-30": "2026-03-02T00:00:00.000Z",
+  "2026-03-01 10:00:01.5+02": "2026-03-01T08:00:01.500Z",
+  "2026-03-01T10:00:00.123456-0130": "2026-03-01T11:30:00.123Z",
+  "3/1/26, 12:05:00\u202fAM": "2026-03-01T00:05:00.000Z",
+  "Sunday, 01-Mar-99 10:00:00 EST": "1999-03-01T15:00:00.000Z",
+  "Sun Mar 01 2026 10:00:00 GMT+0100 (CET)": "2026-03-01T09:00:00.000Z",
+  "-000001-03-01": "-000001-03-01T00:00:00.000Z",
+}))
+  assert.equal(new Date(text).toJSON(), expected, text);
 
 assert.equal(String(Math.abs), "function abs() { [native code] }");
 

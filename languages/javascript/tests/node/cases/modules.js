@@ -1,11 +1,13 @@
 // URLs, bytes, compression, locales and the web's globals.
 
 const assert = require("node:assert/strict");
+const childProcess = require("node:child_process");
 const { once } = require("node:events");
 const http = require("node:http");
 const { monitorEventLoopDelay } = require("node:perf_hooks");
 const { text } = require("node:stream/consumers");
 const url = require("node:url");
+const { promisify } = require("node:util");
 const v8 = require("node:v8");
 const zlib = require("node:zlib");
 
@@ -13,6 +15,12 @@ const gzip = zlib.gzipSync("abc");
 const gunzip = (...parts) => text(zlib.Gunzip().end(Buffer.concat(parts)));
 const date = new Date("2024-07-04T15:06:07Z");
 const spaced = (it) => it.replace(/\s/g, " ");
+const sorted = (words) =>
+  words
+    .split(" ")
+    .sort((a, b) => a.localeCompare(b))
+    .join(" ");
+const missing = (method, ...rest) => childProcess[method]("/missing", ...rest);
 
 process.env.TZ = "Europe/Berlin";
 
@@ -97,6 +105,30 @@ const CASES = [
     "a9,a10,b,B,Éa,z",
   ],
   [() => "a".localeCompare("B"), -1],
+  [() => sorted("さ カ あ が 山 かあ z"), "z あ カ が かあ さ 山"],
+  [() => sorted("ב ت ა א ب 한 ա த"), "ა ա א ב ب ت த 한"],
+  [() => sorted("😁 a 😀"), "😀 😁 a"],
+
+  [() => missing("spawnSync").error.code, "ENOENT"],
+  [() => missing("execFileSync"), "ENOENT"],
+  [() => promisify(childProcess.execFile)("/missing"), "ENOENT"],
+  [
+    () =>
+      new Promise((done) =>
+        missing("execFile", (error, output) => done([error.message, output])),
+      ),
+    ["spawn /missing ENOENT", ""],
+  ],
+  [
+    async () => {
+      const child = missing("spawn");
+      const seen = [child.pid];
+      child.on("error", ({ code }) => seen.push(code)).on("exit", assert.fail);
+      child.stdout.on("data", assert.fail);
+      return [await new Promise((done) => child.on("close", done)), ...seen];
+    },
+    [-2, undefined, "ENOENT"],
+  ],
   [
     () =>
       new Intl.RelativeTimeFormat("en", { numeric: "auto" }).format(0, "year"),

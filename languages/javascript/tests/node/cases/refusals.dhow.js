@@ -5,13 +5,10 @@ const assert = require("node:assert/strict");
 for (const name of require("node:module").builtinModules) require(name);
 
 for (const use of [
-  () => require("node:child_process").execSync("echo"),
-  () => require("node:child_process").spawn(process.execPath, ["-v"]),
   () => require("node:cluster").on("exit", assert.fail).fork(),
   () => require("node:dns").setServers(["127.0.0.1"]),
   () => require("node:fs").statfsSync("/"),
   () => require("node:inspector").open(),
-  () => require("node:os").totalmem(),
   () => require("node:vm").runInNewContext("1", {}, { timeout: 1 }),
   () => new (require("node:worker_threads").Worker)(__filename),
   () => (1).toLocaleString("de-DE"),
@@ -24,6 +21,15 @@ for (const use of [
 ])
   assert.throws(use, { code: "ERR_FEATURE_UNAVAILABLE_ON_PLATFORM" }, `${use}`);
 
+assert.throws(() => require("node:child_process").execSync("echo"), {
+  code: "ENOENT",
+  hint: /no child processes/,
+});
+
+// The Pod's limit.
+assert.equal(require("node:os").totalmem(), 256 << 20);
+assert.equal(process.constrainedMemory(), 256 << 20);
+assert.ok(require("node:os").freemem() < 256 << 20);
 assert.deepEqual(require("node:os").loadavg(), [NaN, NaN, NaN]);
 assert.equal(require("node:os").userInfo().uid, process.getuid());
 assert.equal(require("node:os").networkInterfaces().eth0[0].internal, false);

@@ -1,6 +1,6 @@
-// `Intl.Collator` in Unicode's default order, as far as it follows from short tables.
+// `Intl.Collator` in Unicode's default order, as far as it follows from short tables. Other characters of one
+// script are in the order of their code points, because a user's name must not make a sort throw.
 
-import { unsupported } from "../unsupported.js";
 import { checkLocale, checkOptions, LOCALE } from "./locale.js";
 
 /** A character without its accents and case, or a run of digits. */
@@ -16,12 +16,15 @@ const KINDS = [
   /\p{sc=Latin}/u,
   /\p{sc=Greek}/u,
   /\p{sc=Cyrillic}/u,
+  /\p{sc=Georgian}/u,
+  /\p{sc=Armenian}/u,
   /\p{sc=Hebrew}/u,
   /\p{sc=Arabic}/u,
   /\p{sc=Devanagari}/u,
   /\p{sc=Thai}/u,
+  /[^\p{sc=Hangul}\p{sc=Hiragana}\p{sc=Han}]/u,
   /\p{sc=Hangul}/u,
-  /[\p{sc=Hiragana}\p{sc=Katakana}]/u,
+  /\p{sc=Hiragana}/u,
   /\p{sc=Han}/u,
 ];
 
@@ -29,8 +32,9 @@ const ORDER =
   "\t\n\v\f\r _-–—,;:!¡?¿.·'‹›\"«»()[]{}§¶@*/\\&#%•`^°©®+±÷×<=>|~¢$£¥€0123456789abcdefghiıjklmnŋopqrstuvwxyzþ" +
   "αβγδεζηθικλμνξοπρστυφχψωабвгдђеєжзѕиійјклљмнњопрстћуфхцчџшщъыьэюя";
 
-/** Basic Hangul and Han are in the order of their code points. */
-const SEQUENTIAL = /^[\u1100-\u11ff\u4e00-\u9fa5]+$/;
+/** Each precedes its usual form in Unicode, and sorts as that does: small kana, and Hebrew's final letters. */
+const VARIANTS = "ぁぃぅぇぉっゃゅょゎךםןףץ";
+const KATAKANA_OFFSET = 0x60;
 
 /** In their order. The last one marks a letter that sorts as others do. */
 const ACCENTS =
@@ -150,13 +154,23 @@ function elements(
         (ignorePunctuation && /[\s\p{P}]/u.test(base))
       )
         continue;
-      if (last && /[\u0300-\u036f]/.test(base))
+      if (
+        last &&
+        /[\u0300-\u036f\u0591-\u05bd\u064b-\u0652\u3099\u309a]/.test(base)
+      )
         last.accents += ACCENTS.includes(base)
           ? String.fromCharCode(ACCENTS.indexOf(base))
           : base;
       else if (last && numeric && /^\d\d/.test(last.base[0] + base))
         last.base = last.base === "0" ? base : last.base + base;
-      else found.push({ base, accents: "", variant });
+      else {
+        const usual = usualForm(base);
+        found.push({
+          base: usual,
+          accents: "",
+          variant: variant | Number(usual !== base),
+        });
+      }
     }
   }
   return found;
@@ -167,14 +181,21 @@ function compareBases(a: string, b: string): number {
     return order(a.length, b.length) || order(a, b);
   const places = [a, b].map((it) => ORDER.indexOf(it[0]));
   if (!places.includes(-1)) return order(places[0], places[1]);
-  if (SEQUENTIAL.test(a + b)) return order(a, b);
   const kinds = [a, b].map((it) => KINDS.findIndex((kind) => kind.test(it)));
-  if (!kinds.includes(-1) && kinds[0] !== kinds[1])
-    return order(kinds[0], kinds[1]);
-  throw unsupported(
-    `The alphabetical order of ${a} and ${b}`,
-    "compare with `<`, or sort in the database",
+  return (
+    order(kinds[0], kinds[1]) ||
+    order(places[0] < 0, places[1] < 0) ||
+    order(a.codePointAt(0), b.codePointAt(0))
   );
+}
+
+function usualForm(base: string): string {
+  const letter = /[ァ-ヶ]/.test(base)
+    ? String.fromCharCode(base.charCodeAt(0) - KATAKANA_OFFSET)
+    : base;
+  return VARIANTS.includes(letter)
+    ? String.fromCharCode(letter.charCodeAt(0) + 1)
+    : letter;
 }
 
 function order<T>(a: T, b: T): number {

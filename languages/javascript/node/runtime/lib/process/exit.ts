@@ -94,10 +94,16 @@ function toError(reason: unknown): unknown {
   });
 }
 
+/** The program's own code runs here, such as its `Error.prepareStackTrace`, and may throw too. */
 function describe(error: unknown): string {
-  try {
-    return inspect(error).toWellFormed();
-  } catch {
-    return "Uncaught exception, which cannot be printed";
-  }
+  for (const format of [
+    inspect,
+    (it: unknown) => Error.prototype.toString.call(it),
+  ])
+    try {
+      return format(error).toWellFormed();
+    } catch {
+      // The next one reads less of the error.
+    }
+  return "Uncaught exception, which cannot be printed";
 }

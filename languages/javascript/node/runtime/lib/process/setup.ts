@@ -6,6 +6,7 @@ import { memorySize } from "../native/engine.js";
 import { refused } from "../unsupported.js";
 import { exit, exitCode, reallyExit } from "./exit.js";
 import { busyTime, getActiveResourcesInfo } from "./loop.js";
+import { constrainedMemory, freemem } from "./memory.js";
 import { forwardStopNotice, kill } from "./signals.js";
 import { input, output } from "./stdio.js";
 import { queueMicrotask } from "./ticks.js";
@@ -26,6 +27,8 @@ export function setUpProcess(): void {
     abort: () => reallyExit(ABORTED),
     _kill: kill,
     cpuUsage,
+    availableMemory: freemem,
+    constrainedMemory,
     memoryUsage: Object.assign(
       () => {
         const { rss, heapUsed, arrayBuffers } = heapUsage();
@@ -44,7 +47,7 @@ export function setUpProcess(): void {
       Module.isBuiltin(name) ? require(name) : undefined,
     loadEnvFile,
   });
-  for (const name of "setuid setgid seteuid setegid setgroups initgroups availableMemory resourceUsage".split(
+  for (const name of "setuid setgid seteuid setegid setgroups initgroups resourceUsage".split(
     " ",
   ))
     Reflect.set(process, name, refused(`process.${name}`));
