@@ -1,4 +1,4 @@
-// Finds the native addons among the installed packages.
+// Finds the native addons among the installed packages, and the other packages that have an install script.
 
 import fs from "node:fs";
 import path from "node:path";
@@ -88,6 +88,27 @@ export function findAddons(root, start) {
       ...hosts.map((host) => [host, ...chain]),
     ]);
   });
+}
+
+/**
+ * Returns the packages whose install script has not run, apart from addons, which have their own warning.
+ * @param {string} folder A `node_modules`.
+ * @param {string[][]} addons
+ * @returns {string[]}
+ */
+export function findInstallScripts(folder, addons) {
+  const known = [...HARMLESS, ...addons.map((chain) => chain.at(-1))];
+  const names = below(folder).flatMap((file) => {
+    const [, name] =
+      /(?:^|node_modules\/)((?:@[^/]+\/)?[^/]+)\/package\.json$/.exec(file) ??
+      [];
+    if (!name || known.includes(name)) return [];
+    const { scripts = {} } = manifestIn(path.join(folder, path.dirname(file)));
+    return scripts.preinstall || scripts.install || scripts.postinstall
+      ? name
+      : [];
+  });
+  return [...new Set(names)].sort();
 }
 
 /**

@@ -13,7 +13,7 @@ import {
 } from "./dependencies.mjs";
 import { keptFromDocker, mirror, search, select } from "./files.mjs";
 import { managerOf } from "./managers.mjs";
-import { argumentsOf, locate } from "./program.mjs";
+import { argumentsOf, locate, unpackedImports } from "./program.mjs";
 import { quote } from "./shell.mjs";
 import { plan } from "./start.mjs";
 import {
@@ -91,6 +91,11 @@ async function build({ entry, commands, files: embedded }) {
   );
   for (const step of before)
     requireJob({ ...step, file: locate(step.file, files) }, others);
+  const unpacked = unpackedImports([main.file, ...others], files);
+  if (unpacked.length > 0)
+    console.error(
+      `warning: the program imports ${unpacked.join(", ")}, which the image lacks\nhint: list the files that hold no secrets in \`include\` under [app]`,
+    );
   const typed = [main.file, ...others].filter(needsCompiler);
   if (typed.length > 0) {
     // The settings may extend those of a package, and decorators need the types of packages.

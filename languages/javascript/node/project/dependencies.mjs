@@ -4,7 +4,7 @@ import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
-import { findAddons } from "./addons.mjs";
+import { findAddons, findInstallScripts } from "./addons.mjs";
 import { unlocked } from "./managers.mjs";
 import {
   addToPath,
@@ -205,6 +205,13 @@ export function installProduction(manager, inputs) {
   }
   const folders = packages.map((folder) => path.join(folder, "node_modules"));
   const addons = packages.flatMap((folder) => findAddons(PRODUCTION, folder));
+  const skipped = folders.flatMap((folder) =>
+    findInstallScripts(`${PRODUCTION}/${folder}`, addons),
+  );
+  if (skipped.length > 0)
+    console.error(
+      `note: the install scripts of ${skipped.join(", ")} have not run, so the image lacks any file that they make`,
+    );
   folders.forEach(prune);
   const local = placeLocal(folders, packages);
   const installation = {

@@ -1,4 +1,4 @@
-// Finds the file that a command runs, and its arguments in the image.
+// Finds the file that a command runs, what it imports, and its arguments in the image.
 
 import fs from "node:fs";
 import path from "node:path";
@@ -11,6 +11,9 @@ import { compiledName, LOADER } from "./typescript.mjs";
 
 const ENDINGS = ["", ".js", ".ts", ".tsx", "/index.js", "/index.ts"];
 
+const RELATIVE_IMPORT =
+  /\b(?:from|import|require)\s*\(?\s*["'](\.\.?\/.*?)["']/g;
+
 const PRELOADS = [
   "-r",
   "--require",
@@ -18,6 +21,32 @@ const PRELOADS = [
   "--loader",
   "--experimental-loader",
 ];
+
+/**
+ * Follows the relative imports of some programs, and returns each file that is imported but not packed.
+ * @param {string[]} programs
+ * @param {Files} files
+ * @returns {string[]}
+ */
+export function unpackedImports(programs, files) {
+  const reached = new Set(programs.filter((file) => files.has(file)));
+  for (const file of reached) {
+    const text = String(files.get(file)?.() ?? "").replace(
+      /^\s*(\/\/|\/?\*|import type ).*/gm,
+      "",
+    );
+    for (const [, name] of text.matchAll(RELATIVE_IMPORT)) {
+      const stem = path.join(path.dirname(file), name);
+      const found = [stem, stem.replace(/js$/, "ts")]
+        .flatMap((it) =>
+          [...ENDINGS, ".json"].map((ending) => path.normalize(it + ending)),
+        )
+        .find((it) => files.has(it) || isFile(it));
+      if (found && !found.includes("node_modules/")) reached.add(found);
+    }
+  }
+  return [...reached].filter((file) => !files.has(file));
+}
 
 /**
  * Returns the path of a program's file, which may still be TypeScript.

@@ -6,9 +6,14 @@ import fs from "node:fs";
 import os from "node:os";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { describeAddons, findAddons } from "../../node/project/addons.mjs";
+import {
+  describeAddons,
+  findAddons,
+  findInstallScripts,
+} from "../../node/project/addons.mjs";
 import { keptFromDocker } from "../../node/project/files.mjs";
 import { managerOf, unlocked } from "../../node/project/managers.mjs";
+import { unpackedImports } from "../../node/project/program.mjs";
 import { plan } from "../../node/project/start.mjs";
 import { below, read, remove, write } from "../../node/project/system.mjs";
 import { defer } from "../../node/project/variables.mjs";
@@ -184,6 +189,33 @@ test("a needed addon is named with the package that brings it", (context) => {
       "db.js → orm → peer → core",
     ],
   );
+});
+
+test("a skipped install script is named, unless it builds an addon", (context) => {
+  const scripts = { postinstall: "node make.js" };
+  const root = folderWith(context, {
+    "a/package.json": { scripts: { test: "" } },
+    "a/example/package.json": { scripts },
+    "a/node_modules/@b/c/package.json": { scripts },
+    "d/package.json": { scripts },
+    "driver/package.json": { scripts },
+  });
+  assert.deepEqual(findInstallScripts(root, [["a", "driver"]]), ["@b/c", "d"]);
+});
+
+test("a file that the program imports must be packed", (context) => {
+  const root = folderWith(context, {
+    "a.ts": 'import "./b.js";\n// import "./c.test.js";\nrequire("./absent");',
+    "b.ts": 'export * from "./api.spec"; import "./a.js";',
+    "tool.js": 'require("./c.test.js");',
+    "api.spec.js": "",
+    "c.test.js": "",
+  });
+  const packed = ["a.ts", "b.ts", "tool.js"].map((name) => `${root}/${name}`);
+  const files = new Map(packed.map((file) => [file, () => read(file)]));
+  assert.deepEqual(unpackedImports([packed[0]], files), [
+    `${root}/api.spec.js`,
+  ]);
 });
 
 test("an image has compiled TypeScript and only production dependencies", (context) => {
