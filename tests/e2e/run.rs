@@ -1,5 +1,7 @@
 //! Tests the flags of `dhow run` that add arguments, volumes, Secrets, limits and an Ingress.
 
+mod job;
+
 use crate::harness::{Cluster, DHOW, eventually, exchange};
 use std::net::SocketAddr;
 

@@ -51,7 +51,7 @@ pub(crate) enum Verb {
     Image(develop::images::Args),
     /// Show the imports, exports and requirements of an image or a Wasm file
     Inspect(develop::inspect::Args),
-    /// Run an image, a Wasm file or a Spin application as a Deployment, or update it
+    /// Run an image, a Wasm file or a Spin application as a Deployment, or once as a Job
     Run(develop::run::Args),
     /// Run a project on a local cluster, and rebuild it on each save
     Dev(develop::dev::Args),

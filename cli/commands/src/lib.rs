@@ -168,6 +168,10 @@ fn failed(err: &anyhow::Error) -> ExitCode {
         return ExitCode::from(u8::try_from(*code).unwrap_or(u8::MAX));
     }
     #[cfg(feature = "control")]
+    if let Some(session::Exited(code)) = err.downcast_ref() {
+        return ExitCode::from(u8::try_from(*code).unwrap_or(u8::MAX));
+    }
+    #[cfg(feature = "control")]
     if let Some(verbs::admin::status::Unhealthy(code)) = err.downcast_ref() {
         return ExitCode::from(*code);
     }

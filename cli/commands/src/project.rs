@@ -4,7 +4,7 @@ pub(crate) mod application;
 pub(crate) mod build;
 mod git;
 pub(crate) mod host_ports;
-mod ignored;
+pub(crate) mod ignored;
 pub(crate) mod image;
 pub(crate) mod local;
 pub(crate) mod rollout;

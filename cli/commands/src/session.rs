@@ -1,4 +1,6 @@
-//! Runs a command in a container for `exec` and `cp`: its input, its output and its exit code.
+//! Runs a command in a container for `exec`, `cp` and `run --job`: its input, its output and its exit code.
+
+pub(crate) mod archive;
 
 use crate::kube::{Session, escape};
 use anyhow::{Context as _, bail};
@@ -18,6 +20,11 @@ const PIECE_BYTES: usize = 32 << 10;
 #[derive(Debug, thiserror::Error)]
 #[error("command terminated with exit code {0}")]
 pub(crate) struct Terminated(pub(crate) i32);
+
+/// The same without a message, because standard error belongs to the command.
+#[derive(Debug, thiserror::Error)]
+#[error("exit code {0}")]
+pub(crate) struct Exited(pub(crate) i32);
 
 /// A command, and what it is connected with. Its outputs always are.
 pub(crate) struct Command<'a> {
@@ -56,9 +63,20 @@ pub(crate) enum CommandInput {
 
 /// Forwards input to a command, and its output to `out` and standard error, until it exits. Returns its exit code.
 pub(crate) async fn relay(
+    streams: (SessionInput, SessionOutput),
+    typed: mpsc::Receiver<CommandInput>,
+    out: impl AsyncFnMut(Bytes),
+) -> anyhow::Result<i32> {
+    // With standard error gone there is nobody left to tell.
+    relay_both(streams, typed, out, async |bytes| drop(std::io::stderr().write_all(&bytes))).await
+}
+
+/// Like [`relay`], but passes the command's standard error to `err`.
+pub(crate) async fn relay_both(
     (mut input, mut output): (SessionInput, SessionOutput),
     mut typed: mpsc::Receiver<CommandInput>,
     mut out: impl AsyncFnMut(Bytes),
+    mut err: impl AsyncFnMut(Bytes),
 ) -> anyhow::Result<i32> {
     let feed = async {
         while let Some(typed) = typed.recv().await {
@@ -78,8 +96,7 @@ pub(crate) async fn relay(
         while let Some(heard) = output.next().await.context("the session was interrupted")? {
             match heard {
                 SessionEvent::Stdout(bytes) => out(bytes).await,
-                // With standard error gone there is nobody left to tell.
-                SessionEvent::Stderr(bytes) => drop(std::io::stderr().write_all(&bytes)),
+                SessionEvent::Stderr(bytes) => err(bytes).await,
                 SessionEvent::Ended(status) => return Ok(exit_code(&status)?),
             }
         }

@@ -2,6 +2,7 @@
 //! interprets a Pod's startup status.
 
 pub mod extras;
+pub mod job;
 
 use std::collections::BTreeMap;
 
@@ -219,7 +220,7 @@ fn ended(pod: &str, terminated: &Tree) -> String {
     if code == 0 {
         return format!(
             "the program in pod {pod} exited successfully and keeps being restarted: `dhow run` is for \
-             long-running programs such as servers; run this one as a Job"
+             long-running programs such as servers; run this one with `dhow run --job`"
         );
     }
     let reason = terminated["reason"].as_str().unwrap_or("Error");

@@ -88,6 +88,13 @@ impl<'a> Ignored<'a> {
     }
 }
 
+/// Lists the files of a folder that Git does not ignore, and those that it does. `directory` must be canonical.
+pub(crate) fn partition(directory: &Path) -> (BTreeSet<PathBuf>, BTreeSet<PathBuf>) {
+    let everything = Packing { include: vec![".".to_owned()], ..Packing::default() };
+    let listing = Listing::of(directory, &everything);
+    (listing.sources, listing.ignored.into_iter().collect())
+}
+
 /// Follows the links in a relative path. Returns `None` if they leave the component.
 pub(super) fn resolve(directory: &Path, path: &Path) -> Option<PathBuf> {
     Some(directory.join(path).canonicalize().ok()?.strip_prefix(directory.canonicalize().ok()?).ok()?.to_owned())

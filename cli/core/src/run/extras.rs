@@ -116,7 +116,12 @@ impl Extras {
         has_args && contains(&pod["spec"], &wanted)
     }
 
-    fn add_to(&self, pod: &mut Tree, current: &Tree) {
+    /// Returns the paths at which volumes and Secrets are mounted.
+    pub(super) fn mount_paths(&self) -> impl Iterator<Item = &str> {
+        self.volumes.iter().chain(&self.secrets).filter_map(|mount| mount.path.as_deref())
+    }
+
+    pub(super) fn add_to(&self, pod: &mut Tree, current: &Tree) {
         let container = &mut pod["containers"][0];
         if !self.args.is_empty() {
             container["args"] = json!(self.args);

@@ -1,15 +1,13 @@
 //! `dhow cp`: copies files and directories to and from a container, using the `tar` available in every Pod.
 
-use crate::kube::{Global, Session, checked_name};
+use crate::kube::{Global, checked_name};
 use crate::output;
-use crate::session::{Command, CommandInput, PIECES_MAX, relay};
-use anyhow::{Context as _, bail};
-use bytes::Bytes;
+use crate::session::archive::Place;
+use anyhow::Context as _;
 use dhow_cli_core::copy::{Copy, Remote, below, target};
 use std::fs;
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
-use tokio::sync::mpsc;
 
 /// From where to where.
 #[derive(clap::Args)]
@@ -38,141 +36,35 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         })
     };
     match copy {
-        Copy::Up { from, to } => place(&to)?.put(from, &to.path).await,
-        Copy::Down { from, to } => place(&from)?.get(&from.path, to).await,
+        Copy::Up { from, to } => put(&place(&to)?, from, &to.path).await,
+        Copy::Down { from, to } => get(&place(&from)?, &from.path, to).await,
     }
 }
 
-/// A container.
-struct Place<'a> {
-    session: &'a Session,
-    namespace: String,
-    pod: String,
-    container: Option<&'a str>,
+async fn put(place: &Place<'_>, from: PathBuf, path: &str) -> anyhow::Result<()> {
+    // What cannot be read is said before anything is asked of the pod.
+    fs::metadata(&from).with_context(|| format!("reading `{}`", from.display()))?;
+    let name = from.canonicalize()?.file_name().map(|name| name.to_string_lossy().into_owned());
+    let is_dir = place.run(&["test", "-d", path], None, async |_| ()).await? == 0;
+    let to = target(path, is_dir, name.as_deref().unwrap_or("root"));
+    place.send(&["tar", "-xmf", "-", "-C", &to.dir], move |archive| pack(&from, &to.name, archive)).await
 }
 
-impl Place<'_> {
-    /// Runs a program to its end.
-    async fn run(
-        &self,
-        words: &[&str],
-        typed: Option<mpsc::Receiver<CommandInput>>,
-        out: impl AsyncFnMut(Bytes),
-    ) -> anyhow::Result<i32> {
-        let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-        let (namespace, pod) = (self.namespace.as_str(), self.pod.as_str());
-        let command =
-            Command { namespace, pod, container: self.container, words: &words, stdin: typed.is_some(), tty: false };
-        let streams = command.start(self.session).await?;
-        relay(streams, typed.unwrap_or_else(|| mpsc::channel(1).1), out).await
-    }
-
-    async fn put(&self, from: PathBuf, path: &str) -> anyhow::Result<()> {
-        // What cannot be read is said before anything is asked of the pod.
-        fs::metadata(&from).with_context(|| format!("reading `{}`", from.display()))?;
-        let name = from.canonicalize()?.file_name().map(|name| name.to_string_lossy().into_owned());
-        let is_dir = self.run(&["test", "-d", path], None, async |_| ()).await? == 0;
-        let to = target(path, is_dir, name.as_deref().unwrap_or("root"));
-        let (pieces, typed) = mpsc::channel(PIECES_MAX);
-        let packing = dhow_tasks::spawn_blocking(move || pack(&from, &to.name, Pieces(pieces)));
-        let code = self.run(&["tar", "-xmf", "-", "-C", &to.dir], Some(typed), async |_| ()).await?;
-        ended(code)?;
-        packing.await.context("packing was interrupted")?
-    }
-
-    async fn get(&self, path: &str, to: PathBuf) -> anyhow::Result<()> {
-        let (pieces, archive) = mpsc::channel::<Bytes>(PIECES_MAX);
-        let asked = path.to_owned();
-        let unpacking = dhow_tasks::spawn_blocking(move || unpack(Archive::new(archive), &asked, &to));
-        let code = self
-            .run(&["tar", "cf", "-", path], None, async |bytes| {
-                // Who unpacks has stopped at an error, and tells it.
-                let _stopped = pieces.send(bytes).await;
-            })
-            .await;
-        // The end of the archive.
-        drop(pieces);
-        let unpacked = unpacking.await.context("unpacking was interrupted")?;
-        // What `tar` says is nearer to the cause than a cut archive.
-        ended(code?)?;
-        unpacked
-    }
-}
-
-fn ended(code: i32) -> anyhow::Result<()> {
-    if code != 0 {
-        bail!("`tar` in the pod exited with code {code}");
-    }
-    Ok(())
+async fn get(place: &Place<'_>, path: &str, to: PathBuf) -> anyhow::Result<()> {
+    let asked = path.to_owned();
+    place.receive(&["tar", "cf", "-", path], move |archive| unpack(archive, &asked, &to)).await
 }
 
 /// Makes an archive with one file or directory. Links below it stay links.
-fn pack(from: &Path, name: &str, to: Pieces) -> anyhow::Result<()> {
-    let mut builder = tar::Builder::new(io::BufWriter::with_capacity(PACKED_BYTES, to));
+fn pack(from: &Path, name: &str, to: impl Write) -> anyhow::Result<()> {
+    let mut builder = tar::Builder::new(to);
     builder.follow_symlinks(false);
     let packed = if fs::metadata(from).is_ok_and(|found| found.is_dir()) {
         builder.append_dir_all(name, from)
     } else {
         fs::File::open(from).and_then(|mut file| builder.append_file(name, &mut file))
     };
-    let packed = packed.and_then(|()| builder.into_inner()?.into_inner().map_err(io::IntoInnerError::into_error));
-    match packed {
-        Ok(to) => to.end(),
-        // The command has ended, and says why.
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {}
-        Err(error) => return Err(error).with_context(|| format!("reading `{}`", from.display())),
-    }
-    Ok(())
-}
-
-/// What is sent at a time.
-const PACKED_BYTES: usize = 32 << 10;
-
-/// An archive on its way to a command.
-struct Pieces(mpsc::Sender<CommandInput>);
-
-impl Pieces {
-    fn end(self) {
-        // A command that has ended needs no end.
-        let _ended = self.0.blocking_send(CommandInput::End);
-    }
-}
-
-impl Write for Pieces {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let sent = self.0.blocking_send(CommandInput::Bytes(Bytes::copy_from_slice(bytes)));
-        sent.map(|()| bytes.len()).map_err(|_| io::ErrorKind::BrokenPipe.into())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
-}
-
-/// An archive that comes from a command.
-struct Archive {
-    pieces: mpsc::Receiver<Bytes>,
-    piece: Bytes,
-}
-
-impl Archive {
-    fn new(pieces: mpsc::Receiver<Bytes>) -> Self {
-        Self { pieces, piece: Bytes::new() }
-    }
-}
-
-impl Read for Archive {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.piece.is_empty() {
-            match self.pieces.blocking_recv() {
-                Some(piece) => self.piece = piece,
-                None => return Ok(0),
-            }
-        }
-        let count = buffer.len().min(self.piece.len());
-        buffer[..count].copy_from_slice(&self.piece.split_to(count));
-        Ok(count)
-    }
+    packed.and_then(|()| builder.finish()).with_context(|| format!("reading `{}`", from.display()))
 }
 
 /// Writes the files and directories of an archive to `to`; links are passed over, for a pod could lead us by them.
@@ -218,14 +110,8 @@ mod tests {
 
     /// What packing makes, unpacked.
     fn through(from: &Path, name: &str, asked: &str, to: &Path) -> anyhow::Result<()> {
-        let (sender, mut typed) = mpsc::channel(PIECES_MAX);
-        let (from, name) = (from.to_owned(), name.to_owned());
-        let packing = std::thread::spawn(move || pack(&from, &name, Pieces(sender)));
         let mut archive = Vec::new();
-        while let Some(CommandInput::Bytes(bytes)) = typed.blocking_recv() {
-            archive.extend_from_slice(&bytes);
-        }
-        packing.join().unwrap()?;
+        pack(from, name, &mut archive)?;
         unpack(archive.as_slice(), asked, to)
     }
 

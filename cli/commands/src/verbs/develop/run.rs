@@ -1,10 +1,11 @@
 //! `dhow run`: runs an image or a Wasm file as a Deployment with a Service, waits for it, and prints its address.
 //!
 //! Running it again updates both objects. A tag is pinned to its current digest, so that a newer program under the same
-//! tag replaces the Pods.
+//! tag replaces the Pods. With `--job`, [`job`] runs the program once instead.
 #![expect(clippy::disallowed_methods, reason = "a client's sockets belong to no node")]
 
 mod extras;
+mod job;
 
 use crate::kube::{Global, Session, escape, items};
 use crate::output;
@@ -13,6 +14,7 @@ use crate::verbs::develop::{inspect, site};
 use crate::verbs::objects::rollout;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::run::extras::Extras;
+use dhow_cli_core::run::job::Directory;
 use dhow_cli_core::run::{Application, RunOptions, StartupState};
 use dhow_client::{ClientError, Event, PatchType, resource_path};
 use dhow_image::{Reference, SpinApp};
@@ -36,8 +38,8 @@ const PORT_RETRY: Duration = Duration::from_millis(50);
 /// What to run.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// The name of the Deployment and the Service
-    #[arg(value_name = "NAME", required_unless_present = "args")]
+    /// The name of the Deployment and the Service; with `--job`, an optional prefix for the Job's name
+    #[arg(value_name = "NAME", required_unless_present_any = ["args", "job"])]
     given_name: Option<String>,
     /// The name, from before or after `--`.
     #[arg(skip)]
@@ -61,19 +63,30 @@ pub(crate) struct Args {
     /// Do not wait for the Pods to become ready
     #[arg(long)]
     no_wait: bool,
+    /// Run the program once as a Job: stream its input and output, exit with its code, and delete the Job. Nothing is
+    /// pushed
+    #[arg(long, conflicts_with_all = ["port", "replicas", "internal", "no_wait", "host"])]
+    job: bool,
+    /// Send this folder to the Job, without the files that Git ignores, and bring back the files that changed. The
+    /// program sees it under the same path, or at GUEST
+    #[arg(long, value_name = "DIR[::GUEST]", value_parser = Directory::parse, requires = "job")]
+    dir: Option<Directory>,
     #[command(flatten)]
     extras: extras::Args,
 }
 
 pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
-    args.name = args.given_name.take().map_or_else(|| args.extras.take_name(), Ok)?;
     check_image(&args.image)?;
+    let mut env = args.extras.variables()?;
+    env.extend(args.env.iter().cloned());
+    if args.job {
+        return job::run(args, env, global).await;
+    }
+    args.name = args.given_name.take().map_or_else(|| args.extras.take_name(), Ok)?;
     let shape = RunOptions { port: args.port, replicas: args.replicas, is_internal: args.internal };
     // A name that the server would refuse is refused before anything is pushed.
     Application::check_name(&args.name)?;
     let extras = args.extras.extras();
-    let mut env = args.extras.variables()?;
-    env.extend(args.env.iter().cloned());
     if args.extras.is_dry_run() {
         let image = unpushed_image(&args);
         return args.extras.print(&Application { name: args.name, image, shape, env, restarted_at: None });
@@ -192,7 +205,7 @@ async fn apply(session: &Session, application: &Application, extras: &Extras) ->
     if let Ok(current) = session.client.get(&resource_path("apps", "v1", "deployments", namespace, Some(name))).await {
         application.deployment_patch(&current)?;
     }
-    extras::create_claims(session, extras).await?;
+    extras::create_claims(session, extras, output::line).await?;
     for (label, collection, new) in [
         ("deployment.apps", ("apps", "v1", "deployments"), extras.deployment(application)),
         ("service", ("", "v1", "services"), application.service()),

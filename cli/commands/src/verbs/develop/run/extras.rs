@@ -39,7 +39,7 @@ pub(super) struct Args {
     /// Serve the program under this host name, through an Ingress
     #[arg(long, value_name = "NAME", value_parser = extras::parse_host, conflicts_with = "internal")]
     host: Vec<String>,
-    /// Only print the objects of a first run; the cluster is not contacted
+    /// Only print the objects of a first run, or the Job; the cluster is not contacted
     #[arg(long, value_parser = ["client"], num_args = 0..=1, require_equals = true, default_missing_value = "client")]
     dry_run: Option<String>,
     /// The format of a dry run
@@ -93,19 +93,30 @@ impl Args {
         let ingress = extras.ingress(&service, None)?;
         let mut objects = extras.claims();
         objects.extend([extras.deployment(application), service].into_iter().chain(ingress));
-        match self.output.as_deref() {
-            Some("yaml") => output::write_all(yaml::write_all(&objects).as_bytes()),
-            Some(_) => {
-                output::document(&goform::json_pretty(&json!({"apiVersion": "v1", "kind": "List", "items": objects})))
-            }
-            None => {
-                for object in &objects {
-                    let kind = object["kind"].as_str().unwrap_or_default().to_lowercase();
-                    output::line(format!("{kind}/{} created (dry run)", name_of(object)));
-                }
+        print_objects(&objects, self.output.as_deref());
+        Ok(())
+    }
+
+    /// Prints the objects of a Job's dry run, as YAML by default.
+    pub(super) fn print_job(&self, job: Tree) {
+        let mut objects = self.extras().claims();
+        objects.push(job);
+        print_objects(&objects, self.output.as_deref().or(Some("yaml")));
+    }
+}
+
+fn print_objects(objects: &[Tree], format: Option<&str>) {
+    match format {
+        Some("yaml") => output::write_all(yaml::write_all(objects).as_bytes()),
+        Some(_) => {
+            output::document(&goform::json_pretty(&json!({"apiVersion": "v1", "kind": "List", "items": objects})))
+        }
+        None => {
+            for object in objects {
+                let kind = object["kind"].as_str().unwrap_or_default().to_lowercase();
+                output::line(format!("{kind}/{} created (dry run)", name_of(object)));
             }
         }
-        Ok(())
     }
 }
 
@@ -127,14 +138,14 @@ pub(super) async fn check(session: &Session, name: &str, extras: &Extras) -> any
     Ok(())
 }
 
-/// Creates the claims that do not exist.
-pub(super) async fn create_claims(session: &Session, extras: &Extras) -> anyhow::Result<()> {
+/// Creates the claims that do not exist, and passes a line about each to `tell`.
+pub(super) async fn create_claims(session: &Session, extras: &Extras, tell: fn(String)) -> anyhow::Result<()> {
     let path = resource_path("", "v1", "persistentvolumeclaims", Some(&session.namespace), None);
     for claim in extras.claims() {
         let name = name_of(&claim);
         if session.client.get(&format!("{path}/{name}")).await.is_err() {
             session.client.create(&path, &claim).await.with_context(|| format!("creating the claim `{name}`"))?;
-            output::line(format!("persistentvolumeclaim/{name} created"));
+            tell(format!("persistentvolumeclaim/{name} created"));
         }
     }
     Ok(())
