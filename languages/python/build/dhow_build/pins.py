@@ -10,6 +10,8 @@ from typing import Any
 from .system import BUILD, package, read
 
 LOCKS = ("uv.lock", "poetry.lock", "pdm.lock", "pylock.toml")
+# It pins the dependencies of a pyproject.toml, but no tool keeps the two in step.
+BESIDE = "requirements.txt"
 HASH = re.compile(r"""sha256(?::|['"]: ['"])([0-9a-f]{64})""")
 PINNED = re.compile(r"[\w.-]+(?:\[.*?])?\s*===?\s*([^\s;,*]+)(?![^\s;])(.*)")
 
@@ -38,7 +40,7 @@ def of_project() -> list[Pin]:
     if rows := json.loads(read("Pipfile.lock") or "{}").get("default"):
         named = [row | {"name": name} for name, row in rows.items()]
         return own + _of_lock(named, "Pipfile.lock")
-    return own + _of_requirements(read(BUILD / "pinned.txt"), "requirements.txt")
+    return own + _of_requirements(read(BUILD / "pinned.txt"), BESIDE)
 
 
 def name_of(requirement: str) -> str:

@@ -69,7 +69,14 @@ def resolve(added: list[str]) -> dict[str, Package]:
     if any(package(line).startswith("psycopg") for line in wanted):
         wanted += ["psycopg", "scramp>=1.4,<2"]
     locked = pins.of_project()
-    found = _compile(wanted, locked, [])
+    try:
+        found = _compile(wanted, locked, [])
+    except Failure:
+        stale = _stale_pins(wanted, locked)
+        if not stale:
+            raise
+        locked = [pin for pin in locked if pin not in stale]
+        found = _compile(wanted, locked, [])
     if "psycopg" in found and not PSYCOPG_VERSIONS.fullmatch(found["psycopg"].version):
         say(f"warning: the program gets {PSYCOPG}, not {found['psycopg'].line}")
         locked = [pin for pin in locked if pin.name != "psycopg"]
@@ -90,15 +97,38 @@ def origin(item: Package, found: dict[str, Package]) -> str:
     return f"{named} (required by {', for '.join(chain[1:])})" if chain[1:] else named
 
 
+def _stale_pins(wanted: list[str], locked: list[pins.Pin]) -> list[pins.Pin]:
+    """Returns the pins of a requirements.txt that the declared dependencies rule out.
+
+    Hashes ask that nothing else be installed, so a pin with one is never given up.
+    """
+    loose = [pin for pin in locked if pin.file == pins.BESIDE and not pin.hashes]
+    if not loose:
+        return []
+    # uv keeps the versions in its output file where it can.
+    preferred = BUILD / "preferred.txt"
+    preferred.write_text("\n".join(pin.line for pin in loose), "utf-8")
+    kept = [pin for pin in locked if pin not in loose]
+    found = _compile(wanted, kept, [], f"--output-file={preferred}")
+    used = [pin for pin in loose if pin.name in found]
+    stale = [pin for pin in used if not _is_same(pin.version, found[pin.name].version)]
+    for pin in stale:
+        say(
+            f"warning: the program gets {found[pin.name].line}, because {pin.line} in "
+            f"{pin.file} does not fit the declared dependencies on Python {PYTHON}"
+        )
+    return stale
+
+
 def _compile(
-    wanted: list[str], locked: list[pins.Pin], overrides: list[str]
+    wanted: list[str], locked: list[pins.Pin], overrides: list[str], *more: str
 ) -> dict[str, Package]:
     lists = {
         "constraints": [pin.line for pin in locked],
         "excludes": UNUSED,
         "overrides": overrides,
     }
-    options = ["--prerelease=allow"] if "--pre" in wanted else []
+    options = [*more, "--prerelease=allow"] if "--pre" in wanted else [*more]
     for option, lines in lists.items():
         (BUILD / f"{option}.txt").write_text("\n".join(lines), "utf-8")
         options += [f"--{option}={BUILD / option}.txt"]

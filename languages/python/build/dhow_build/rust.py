@@ -22,6 +22,7 @@ from .system import (
     digest,
     exclusively,
     output,
+    read,
     say,
 )
 
@@ -81,10 +82,7 @@ def _compile(archive: Path, modules: list[str], result: Path) -> None:
     """Keeps its work after a failure, so that the next attempt is quick."""
     work = Path(f"{result}.work").absolute()
     if not (work / "source").exists():
-        if not hasattr(tarfile, "data_filter"):
-            raise Failure("can be unpacked safely only by Python 3.11.4 or newer")
-        with tarfile.open(archive) as tar:
-            tar.extractall(work / "unpacked", filter="data")
+        unpack(archive, work / "unpacked")
         next((work / "unpacked").iterdir()).rename(work / "source")
     # Rust's library asks for `-lc`. Its functions come from the interpreter's C library.
     (work / "libc.a").write_text("!<arch>\n")
@@ -96,6 +94,21 @@ def _compile(archive: Path, modules: list[str], result: Path) -> None:
         shutil.copyfile(_cargo(work, *crate(work / "source", module)), library)
     (work / "out").rename(result)
     shutil.rmtree(work)
+
+
+def unpack(archive: Path, folder: Path) -> None:
+    """Writes only plain files, since `tarfile` has no safe mode before Python 3.11.4."""
+    with tarfile.open(archive) as tar:
+        for member in tar:
+            name = Path(member.name)
+            if name.is_absolute() or ".." in name.parts:
+                raise Failure(f"has the path {member.name} in its source distribution")
+            # A link becomes a copy, if its target is a file of the archive.
+            with contextlib.suppress(KeyError):
+                if content := tar.extractfile(member):
+                    (folder / name).parent.mkdir(parents=True, exist_ok=True)
+                    (folder / name).write_bytes(content.read())
+                    (folder / name).chmod(0o755 if member.mode & 0o100 else 0o644)
 
 
 def crate(source: Path, module: str) -> tuple[Path, list[str]]:
@@ -162,11 +175,29 @@ def _cargo(work: Path, manifest: Path, features: list[str]) -> str:
         wrapper.write_text(WRAPPER)
         wrapper.chmod(0o755)
         return _cargo(work, manifest, features)
+    if cargo.returncode and _update_libc(work, manifest):
+        return _cargo(work, manifest, features)
     if cargo.returncode:
         raise Failure(f"{explain(''.join(log))} (see {work / 'cargo.log'})")
     rows = map(json.loads, (work / "messages.json").read_text().splitlines())
     files = [file for row in rows for file in row.get("filenames", [])]
     return str([file for file in files if file.endswith(".wasm")][-1])
+
+
+def _update_libc(work: Path, manifest: Path) -> bool:
+    """Returns whether there is a newer release of the crate `libc` than the locked one.
+
+    Packages are not tested on WASI, so their locks can have a `libc` that lacks what their
+    other crates need there.
+    """
+    locks = sorted((work / "source").rglob("Cargo.lock"))
+    before = list(map(read, locks))
+    with contextlib.suppress(Failure):
+        output("cargo", "update", f"--manifest-path={manifest}", "libc")
+    is_changed = before != list(map(read, locks))
+    if is_changed:
+        say("trying again with the latest release of the crate libc")
+    return is_changed
 
 
 def explain(log: str) -> str:

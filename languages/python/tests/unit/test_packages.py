@@ -6,6 +6,7 @@ import io
 import json
 import os
 import shutil
+import tarfile
 import tempfile
 import unittest
 import zipfile
@@ -87,6 +88,33 @@ class Packages(unittest.TestCase):
                 with self.assertRaisesRegex(Failure, "(?i)hash"):
                     self.install("a", **{file: text.replace("HASH", wrong)})
             os.remove(file)
+
+    def test_a_stale_requirements_file_loses_only_its_contradicting_pins(self):
+        for name in "ab":
+            for version in "12":
+                wheel(name, version)
+        found = self.install("a>=2\nb", **{".dhow/pinned.txt": "a==1\nb==1"})
+        self.assertEqual(found, {"a": "2", "b": "1"})
+        self.assertIn("gets a==2, because a==1 in requirements", self.said.getvalue())
+        with self.assertRaisesRegex(Failure, "keeps the versions"):
+            self.install("a>=2", **{".dhow/pinned.txt": "a==1 --hash=sha256:00"})
+
+    def test_a_source_distribution_stays_in_its_folder(self):
+        def unpack(*members):
+            with tarfile.open("a.tar", "w") as tar:
+                for name, target in members:
+                    member = tarfile.TarInfo(name)
+                    if target:
+                        member.type, member.linkname = tarfile.SYMTYPE, target
+                    tar.addfile(member)
+            rust.unpack(Path("a.tar"), Path("out"))
+
+        unpack(("a/file", ""), ("a/link", "file"), ("a/up", "../.."), ("a/up/b", ""))
+        found = {str(it) for it in Path("out").rglob("*") if it.is_file()}
+        self.assertEqual(found, {"out/a/file", "out/a/link", "out/a/up/b"})
+        self.assertFalse(any(it.is_symlink() for it in Path("out").rglob("*")))
+        with self.assertRaisesRegex(Failure, "has the path"):
+            unpack(("../b", ""))
 
     def test_each_form_of_a_requirement_has_its_hash_checked(self):
         wheel("a", "1")
