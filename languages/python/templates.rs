@@ -16,6 +16,7 @@ const ADAPTER: Adapter = Adapter {
         "dhow_wasi/database_files.py",
         "dhow_wasi/nesting.base64",
         "dhow_wasi/nesting.py",
+        "dhow_wasi/node_sqlite.py",
         "dhow_wasi/own_sqlite.py",
         "dhow_wasi/serial_port.py",
         "dhow_wasi/vfs.base64",

@@ -40,7 +40,7 @@ REQUESTS = [
         (path, None)
         for path in ("/threads", "/back", "/late", "/openapi.json", "/absent")
     ),
-    *((path, None) for path in ("/locals", "/executor", "/lock")),
+    *((path, None) for path in ("/locals", "/executor", "/lock", "/search")),
     *[("/count", None)] * 130,
 ]
 

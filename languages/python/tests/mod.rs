@@ -170,6 +170,7 @@ fn check_commands(trial: &Trial) {
         ("script", &["flask", "--app", "behaviours:app", "leave", "3"][..], 3, "leaving"),
         ("module", &["python3", "-u", "-m", "calendar", "2024", "2"], 0, "February 2024"),
         ("error", &["python", "-c", "1 / 0"], 1, "ZeroDivisionError"),
+        ("hook", &["python", "-c", "import sys; sys.excepthook = lambda *e: print('got', e[1]); 1 / 0"], 1, "got div"),
         ("server", &["gunicorn", "web:app"], 127, "remove the container's `command`"),
     ] {
         let found = run_job(trial, name, pod(&[]), command);

@@ -26,6 +26,7 @@ from componentize_py_types import Err
 from wit_world.imports.types import IncomingRequest, ResponseOutparam
 
 from . import (
+    accounts,
     asgi,
     command,
     django_setup,
@@ -34,11 +35,13 @@ from . import (
     hashing,
     identity,
     imports,
+    local_time,
     locks,
     loop,
     signals,
     snapshot,
     threads,
+    transfers,
     waiting,
     wsgi,
 )
@@ -58,12 +61,14 @@ class Application:
         # It is frozen, but `unittest` and `contextlib` set an exception's traceback.
         Err.__setattr__ = Exception.__setattr__  # type: ignore[method-assign]
         identity.install()
+        accounts.install()
         files.install(settings.get("roots", []))
         # A project may have its own world, without TLS or SQLite.
         if importlib.util.find_spec("wit_world.imports.tls"):
-            from . import ssl
+            from . import ssl, tls_transport
 
             ssl.install()
+            tls_transport.install()
         # A project with a copied adapter may already have databases in plain files.
         if files.IS_STAGED and importlib.util.find_spec("wit_world.imports.database"):
             self.sqlite = importlib.import_module(".own_sqlite", __package__)
@@ -79,6 +84,8 @@ class Application:
         signals.install()
         loop.install()
         snapshot.install()
+        local_time.install()
+        transfers.install()
         imports.install(settings.get("missing", {}))
         entry = self.name and self.name.partition(":")[0]
         with snapshot.recording():
@@ -130,6 +137,7 @@ class Application:
     def _resume(self) -> None:
         files.mount()
         snapshot.resume()
+        local_time.tzset()
         loop.resume()
         if self.sqlite:
             self.sqlite.resume()

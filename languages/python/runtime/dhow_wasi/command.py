@@ -8,8 +8,8 @@ import os
 import pkgutil
 import re
 import runpy
+import signal
 import sys
-import traceback
 from types import ModuleType
 from typing import Any
 
@@ -39,19 +39,27 @@ def run(settings: dict[str, Any]) -> None:
         scripts = settings.get("scripts", {})
         _dispatch(_with_entry(environment.get_arguments(), settings), scripts)
     except SystemExit as end:
-        if isinstance(end.code, int | None):
-            status = end.code or 0
-        else:
-            print(end.code, file=sys.stderr)
-            status = 1
-    except BaseException:  # noqa: BLE001
-        traceback.print_exc()
-        status = 1
+        status = _status(end)
+    except BaseException as error:  # noqa: BLE001
+        status = 128 + signal.SIGINT if isinstance(error, KeyboardInterrupt) else 1
+        try:
+            sys.excepthook(type(error), error, error.__traceback__)
+        except SystemExit as end:
+            status = _status(end)
+        except BaseException as other:  # noqa: BLE001
+            sys.__excepthook__(type(other), other, other.__traceback__)
     with contextlib.suppress(SystemExit):
         threads.finish()
     atexit._run_exitfuncs()
     files.flush_all()
     importlib.import_module("wit_world.imports.exit").exit_with_code(status % 256)
+
+
+def _status(end: SystemExit) -> int:
+    if isinstance(end.code, int | None):
+        return end.code or 0
+    print(end.code, file=sys.stderr)
+    return 1
 
 
 def _with_entry(arguments: list[str], settings: dict[str, Any]) -> list[str]:

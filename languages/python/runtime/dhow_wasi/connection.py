@@ -69,6 +69,9 @@ class Connection:
         self.family, self.peer = family, peer
         self.streams: tuple[InputStream, OutputStream] | None = None
         self.session: tls.ClientConnection | None = None
+        self.handshake: tls.FutureClientStreams | None = None
+        # Why the handshake has failed.
+        self.refusal: str | None = None
         # The arguments of an OSError. The exception's frames would keep the socket open.
         self.failure: tuple[int, str] | None = None
         self.received = bytearray()
@@ -97,7 +100,9 @@ class Connection:
             raise OSError(*self.failure)
 
     def is_settled(self) -> bool:
-        """Whether the attempt to connect has succeeded or failed."""
+        """Whether the attempt to connect, or the handshake, has succeeded or failed."""
+        if self.handshake:
+            return self._has_handshake_ended(self.handshake)
         if not self.streams and not self.failure:
             try:
                 self.streams = self.socket.finish_connect()
@@ -132,10 +137,13 @@ class Connection:
             return True
 
     def on_readable(self) -> poll.Pollable:
-        return self.streams[0].subscribe() if self.streams else self.socket.subscribe()
+        return self.streams[0].subscribe() if self.streams else self._on_settled()
 
     def on_writable(self) -> poll.Pollable:
-        return self.streams[1].subscribe() if self.streams else self.socket.subscribe()
+        return self.streams[1].subscribe() if self.streams else self._on_settled()
+
+    def _on_settled(self) -> poll.Pollable:
+        return (self.handshake or self.socket).subscribe()
 
     def peek(self, size: int, timeout: float | None) -> bytes:
         wait_until(self.is_readable, self.on_readable, timeout)
@@ -155,29 +163,35 @@ class Connection:
             raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE)) from None
         return len(part)
 
-    def start_tls(self, name: str, timeout: float | None) -> str | None:
-        """Runs the handshake. Returns the reason if it fails."""
+    def begin_tls(self, name: str, timeout: float | None) -> None:
         wait_until(self.is_writable, self.on_writable, timeout)
         self.check()
         if self.session or self.received or not self.streams:
-            return "the connection is already encrypted, or has unread plain text"
+            self.refusal = (
+                "the connection is already encrypted, or has unread plain text"
+            )
+            return
         streams, self.streams = self.streams, None
-        self.failure = errno.ENOTCONN, "the TLS handshake has failed"
-        result: Any = None
+        self.handshake = tls.ClientHandshake.finish(tls.ClientHandshake(name, *streams))
 
-        def is_done() -> bool:
-            nonlocal result
-            result = future.get()
-            return result is not None
+    def finish_tls(self, timeout: float | None) -> str | None:
+        """Returns the reason if the handshake has failed."""
+        wait_until(self.is_settled, self.on_writable, timeout)
+        return self.refusal
 
-        with tls.ClientHandshake.finish(tls.ClientHandshake(name, *streams)) as future:
-            wait_until(is_done, future.subscribe, timeout)
+    def _has_handshake_ended(self, handshake: tls.FutureClientStreams) -> bool:
+        result: Any = handshake.get()
+        if result is None:
+            return False
+        self.handshake = None
+        drop(handshake)
         outcome = result.value
-        if not isinstance(outcome, Ok):
-            return str(outcome.value.to_debug_string())
-        self.session, self.streams = outcome.value[0], outcome.value[1:]
-        self.failure = None
-        return None
+        if isinstance(outcome, Ok):
+            self.session, self.streams = outcome.value[0], outcome.value[1:]
+        else:
+            self.refusal = outcome.value.to_debug_string()
+            self.failure = errno.ENOTCONN, "the TLS handshake has failed"
+        return True
 
     def shutdown(self, how: int) -> None:
         self.has_ended |= how != socket.SHUT_WR
@@ -190,7 +204,7 @@ class Connection:
 
     def close(self) -> None:
         self._linger()
-        drop(*self.streams or (), self.session, self.socket)
+        drop(*self.streams or (), self.handshake, self.session, self.socket)
 
     def _linger(self) -> None:
         if self.streams and not self.is_writable():

@@ -4,6 +4,7 @@
 A label has a file of the node's choice. So may a path that Dhow 0.5 has used.
 """
 
+import functools
 import os
 import re
 import sqlite3
@@ -19,10 +20,14 @@ from . import files, snapshot
 
 # The names that an instance remembers. Beyond them, it asks the node again.
 NAMES_MAX = 1024
+# The starts of the paths of copies, and of files that stand in for memory.
+COPY, TEMPORARY = "/tmp/.dhow-", "/tmp/.dhow-.memory-"
 ERROR_NAMES = {
     code: name
     for name, code in vars(sqlite3).items()
-    if re.match("SQLITE_(BUSY|CANTOPEN|ERROR|FULL|IOERR|PERM|READONLY)", name)
+    if re.match(
+        "SQLITE_(BUSY|CANTOPEN|CONSTRAINT|ERROR|FULL|IOERR|LOCKED|PERM|READONLY)", name
+    )
 }
 
 # The file of each label and path.
@@ -53,6 +58,28 @@ def find(name: str, *, may_create: bool) -> str:
     return path
 
 
+def name_of(path: str) -> str:
+    """Returns the name by which the node opens a file."""
+    if path.startswith(COPY):
+        return path
+    return next((name for name in _files if _files[name] == path), path)
+
+
+def temporary() -> str:
+    return f"{TEMPORARY}{os.urandom(8).hex()}.db"
+
+
+def remove_if_temporary(path: str) -> None:
+    if path.startswith(TEMPORARY):
+        os.remove(path)
+
+
+@functools.cache
+def scratch() -> sqlite3.Connection:
+    """An empty database of the interpreter's SQLite."""
+    return sqlite3.Connection(":memory:")
+
+
 def recover(file: bytes) -> None:
     """Has the node apply and remove the write-ahead log of a file, unless it is locked."""
     _try(file, "PRAGMA schema_version")
@@ -76,10 +103,8 @@ def report_damage() -> None:
 
 def _try(file: bytes, sql: str) -> bool:
     """Runs a statement on the node. Returns False if the file is locked."""
-    path = os.fsdecode(file)
-    name = next((name for name in _files if _files[name] == path), path)
     try:
-        with _open(name) as connection:
+        with _open(name_of(os.fsdecode(file))) as connection:
             connection.execute(sql, [])
     except sqlite3.OperationalError as error:
         if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_BUSY:
@@ -108,7 +133,7 @@ def _probe(path: str) -> str | None:
 
 def _copy_out(name: str) -> str:
     """Copies a database that has no volume, and thus no visible file, to /tmp."""
-    path = f"/tmp/.dhow-{quote(name, safe='')}.db"
+    path = f"{COPY}{quote(name, safe='')}.db"
     if not os.path.isdir("/tmp"):
         raise sqlite3.OperationalError(f"mount a volume for the database `{name}`")
     if not os.path.exists(path):

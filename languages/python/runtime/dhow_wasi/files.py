@@ -14,6 +14,7 @@ import tempfile
 import time
 import zlib
 from collections.abc import Callable, Iterator
+from types import SimpleNamespace
 from typing import Any, Self, cast
 
 ADAPTER = os.path.dirname(os.path.dirname(__file__))
@@ -45,6 +46,8 @@ is_mounted = False
 # Whether `/` stands in for the project's directory, which a read-only root lacks.
 _is_project_at_root = False
 _libc_chdir = os.chdir
+# `install` would replace these functions if they were globals.
+_libc = SimpleNamespace(lstat=os.lstat, stat=os.stat)
 # The size and the compressed content of each file.
 _files: dict[str, tuple[int, bytes]] = {}
 _directories: dict[str, set[str]] = {}
@@ -112,8 +115,8 @@ def flush_all() -> None:
                 item.flush()
 
 
-def project_modules() -> list[str]:
-    return sorted(p for p in _files if is_in_project(p) and p.endswith(".py"))
+def project_files(*suffixes: str) -> list[str]:
+    return sorted(p for p in _files if is_in_project(p) and p.endswith(suffixes))
 
 
 def pack(patterns: list[str]) -> None:
@@ -163,6 +166,16 @@ def _chdir(path: Any) -> None:
     _libc_chdir(os.path.realpath(os.getcwd()))
 
 
+def _stat_target(path: Any, **options: Any) -> os.stat_result:
+    """wasi-libc follows a link for every field but `st_ino`, which `samefile` compares."""
+    found: os.stat_result = _libc.stat(path, **options)
+    may_follow = options.get("follow_symlinks", True) and not isinstance(path, int)
+    is_plain = may_follow and options.get("dir_fd") is None
+    if is_plain and stat.S_ISLNK(_libc.lstat(path).st_mode):
+        found = _libc.stat(os.path.realpath(path))
+    return found
+
+
 def install(roots: list[str]) -> None:
     """Replaces the functions, also in modules that have already imported them."""
     if IS_STAGED:
@@ -175,11 +188,11 @@ def install(roots: list[str]) -> None:
         with open(listing, "rb") as file:
             _withheld.update(json.load(file))
     overlays = {
-        id(overlay.real): overlay
+        id(overlay.replaced): overlay
         for overlay in (
             _Overlay(open, _open),
             _Overlay(os.open, _open_descriptor),
-            _Overlay(os.stat, _stat),
+            _Overlay(_stat_target, _stat, os.stat),
             _Overlay(os.lstat, _stat),
             _Overlay(os.listdir, _listdir),
             _Overlay(os.scandir, _Entries),
@@ -187,6 +200,9 @@ def install(roots: list[str]) -> None:
             _Overlay(os.access, lambda _, mode, **__: not mode & os.W_OK),
         )
     }
+    for kind in ("dir_fd", "effective_ids", "fd", "follow_symlinks"):
+        capable = getattr(os, f"supports_{kind}")
+        capable |= {overlays[id(it)] for it in capable if id(it) in overlays}
     vars(os).update(chdir=_chdir, fchmod=_fchmod, umask=_umask)
     for names in map(vars, sys.modules.values()):
         names.update(
@@ -227,8 +243,12 @@ def _add(source: str, target: str | None = None) -> None:
 class _Overlay:
     """Calls one of two functions, by path. Like a built-in, it never becomes a method."""
 
-    def __init__(self, real: Callable[..., Any], packed: Callable[..., Any]) -> None:
-        self.real, self.packed, self.__name__ = real, packed, real.__name__
+    def __init__(
+        self, real: Callable[..., Any], packed: Callable[..., Any], replaced: Any = None
+    ) -> None:
+        self.real, self.packed = real, packed
+        self.replaced = replaced or real
+        self.__name__ = self.replaced.__name__
 
     def __call__(self, *args: Any, **options: Any) -> Any:
         is_active = is_mounted or IS_STAGED

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterable
 from importlib.machinery import SourceFileLoader
 from types import CodeType, ModuleType
 
-from . import files, snapshot
-from .libraries import LATE_IMPORTS, SUBSTITUTES, adapt, prepare
+from . import absent, files, snapshot
+from .libraries import LATE_IMPORTS, SUBSTITUTES, adapt
 
 # An instance reports imports of libraries that take longer than this.
 SLOW_SECONDS = 0.2
@@ -56,13 +56,19 @@ def install(missing: dict[str, str]) -> None:
             return file.read()
 
     def exec_module(loader: SourceFileLoader, module: ModuleType) -> None:
+        absent.hide()
+        try:
+            exec_adapted(loader, module)
+        finally:
+            absent.hide()
+
+    def exec_adapted(loader: SourceFileLoader, module: ModuleType) -> None:
         if files.is_in_project(loader.path):
             return execute(loader, module)
         started = time.monotonic()
         libraries.append(loader.name)
         try:
-            with prepare(module):
-                execute(loader, module)
+            execute(loader, module)
             adapt(module)
         finally:
             libraries.pop()
@@ -81,6 +87,7 @@ def install(missing: dict[str, str]) -> None:
     }
     for name, method in methods.items():
         setattr(SourceFileLoader, name, method)
+    absent.install(source)
     sys.meta_path.append(_NativeFinder())
     sys.dont_write_bytecode = True
 
@@ -123,7 +130,7 @@ def preload(entry: str | None, modules: list[str], also: Iterable[str] = ()) -> 
         importlib.import_module(name)
     if entry:
         _follow(entry, [], is_certain=True)
-    for path in files.project_modules():
+    for path in files.project_files(".py"):
         root = max((r for r in sys.path if path.startswith(r + "/")), key=len)
         name = path[len(root) + 1 : -3].removesuffix("/__init__").replace("/", ".")
         if not re.search(r"(^|\.)(tests?|test_\w+|conftest|setup|docs)(\.|$)", name):
@@ -147,14 +154,24 @@ def _follow(module: str, names: list[str], *, is_certain: bool) -> None:
         for name in own:
             _scan(name, is_certain=is_certain)
         return
+    earlier = set(sys.modules)
     try:
         __import__(module, fromlist=names)
     except (Exception, SystemExit) as error:
         # Some modules need the application's settings. The instance imports them again.
+        forget(lambda name, _: name not in earlier and _is_orphan(name))
         if is_certain and isinstance(error, ImportError):
             if reason := _reason(error):
                 files.remark(f"the program imports {module}, but {reason}", "problem")
             raise
+    finally:
+        absent.hide()
+
+
+def _is_orphan(module: str) -> bool:
+    """A package that is imported again would lack the attribute for such a module."""
+    parent = module.rpartition(".")[0]
+    return bool(parent) and (parent not in sys.modules or _is_orphan(parent))
 
 
 def _reason(error: BaseException | None) -> str | None:

@@ -2,14 +2,12 @@
 """Adjusts libraries as they are imported."""
 
 import asyncio
-import contextlib
 import functools
 import importlib
 import os
 import shutil
 import sys
-from collections.abc import Callable, Iterator
-from types import ModuleType
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 from . import files, waiting
@@ -36,24 +34,6 @@ LATE_IMPORTS = {
 SUBSTITUTES = {"psycopg.pq.pq_ctypes": f"{os.path.dirname(__file__)}/libpq.py"}
 if files.IS_STAGED:
     SUBSTITUTES["serial.serialposix"] = f"{os.path.dirname(__file__)}/serial_port.py"
-# Modules that import others, which do not exist here, but work without them.
-ABSENT_IMPORTS = {
-    "django.test.runner": ["ctypes", "ctypes.util"],
-    "prometheus_client.mmap_dict": ["mmap"],
-    "psycopg.pq.misc": ["ctypes", "ctypes.util"],
-}
-
-
-@contextlib.contextmanager
-def prepare(module: ModuleType) -> Iterator[None]:
-    """Surrounds the execution of a module."""
-    names = ABSENT_IMPORTS.get(module.__name__, [])
-    sys.modules.update({name: ModuleType(name) for name in names})
-    try:
-        yield
-    finally:
-        for name in names:
-            del sys.modules[name]
 
 
 def adapt(module: Any) -> None:

@@ -5,6 +5,7 @@ The C library hides the streams that wasi:tls needs. It still provides the descr
 and serves UDP and bound sockets.
 """
 
+import asyncio
 import errno
 import os
 import select
@@ -24,10 +25,11 @@ PEEK = getattr(socket, "MSG_PEEK", 0)
 # By descriptor. This also keeps the collector from freeing resources in the wrong order.
 connections: dict[int, Connection] = {}
 _select = select.select
+_resolve = socket.getaddrinfo
 
 
 def install() -> None:
-    vars(socket)["socket"] = Socket
+    vars(socket).update(socket=Socket, getaddrinfo=_getaddrinfo)
     vars(select)["select"] = waiting.select_files
     waiting.real_select = select_any
     # Without `poll`, libraries fall back to `select`.
@@ -35,6 +37,25 @@ def install() -> None:
     vars(selectors).pop("PollSelector", None)
     vars(selectors)["DefaultSelector"] = selectors.SelectSelector
     selectors.SelectSelector._select = staticmethod(waiting.select_files)  # type: ignore[attr-defined]
+    # Without `sendmsg`, asyncio loses the data of a `send` that would block. With it, an
+    # empty buffer would never leave the queue, but only `writelines` could add one.
+    transports = vars(asyncio.selector_events)
+    transports.update(_HAS_SENDMSG=True, SC_IOV_MAX=1)
+    transports[
+        "_SelectorSocketTransport"
+    ].writelines = asyncio.WriteTransport.writelines
+
+
+def _getaddrinfo(
+    host: Any, port: Any, family: int = 0, type: int = 0, proto: int = 0, flags: int = 0
+) -> list[Any]:
+    """The C library always answers for TCP, and takes a missing host for the loopback."""
+    if host is None and flags & socket.AI_PASSIVE:
+        host = "::" if family == socket.AF_INET6 else "0.0.0.0"
+    found = _resolve(host, port, family, type, proto, flags)
+    if type != socket.SOCK_DGRAM and proto != socket.IPPROTO_UDP:
+        return found
+    return [(it[0], socket.SOCK_DGRAM, *it[2:]) for it in found]
 
 
 class Socket(socket.socket):
@@ -103,6 +124,15 @@ class Socket(socket.socket):
         view = memoryview(data).cast("B")
         while view:
             view = view[self.send(view, flags) :]
+
+    def sendmsg(
+        self, buffers: Any, ancdata: Any = (), flags: int = 0, address: Any = None, /
+    ) -> int:
+        if ancdata:
+            raise OSError(errno.ENOTSUP, "ancillary data is not supported")
+        parts = [*buffers]
+        data = parts[0] if len(parts) == 1 else b"".join(parts)
+        return self.sendto(data, flags, address) if address else self.send(data, flags)
 
     def shutdown(self, how: int) -> None:
         connection = self._connection()

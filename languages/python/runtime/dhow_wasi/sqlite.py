@@ -1,24 +1,18 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """The node's SQLite, with the usual part of the `sqlite3` module's interface."""
 
-import re
 import sqlite3
 import sys
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Any, Self, cast
 
+from .sql_text import CHANGES, TOKEN
+
 IN_CLUSTER = sys.platform == "wasi"
 if IN_CLUSTER:
     from componentize_py_types import Err
     from wit_world.imports import sqlite as node
-
-COMMENT = r"--[^\n]*|/\*.*?(?:\*/|\Z)"
-# Comments, then quoted text, parameters and words.
-TOKEN = re.compile(
-    rf"""{COMMENT}|('[^']*'|"[^"]*"|`[^`]*`|\[[^]]*]|[:@$]?\w+|\S)""", re.DOTALL
-)
-CHANGES = {"INSERT", "UPDATE", "DELETE", "REPLACE"}
 
 Parameters = Sequence[Any] | Mapping[str, Any]
 

@@ -28,6 +28,7 @@ OP_ALL = OP_NO_SSLv2 = 0
 OP_NO_TICKET, OP_NO_COMPRESSION, OP_NO_RENEGOTIATION = 1 << 14, 1 << 17, 1 << 30
 OP_NO_SSLv3, OP_NO_TLSv1, OP_NO_TLSv1_1 = 1 << 25, 1 << 26, 1 << 28
 OP_NO_TLSv1_2, OP_NO_TLSv1_3 = 1 << 27, 1 << 29
+ON_BUFFERS = "TLS on buffers, which AnyIO's streams use"
 CA_HINT = "for a private CA, mount its PEM file and set SSL_CERT_FILE in the Pod"
 
 
@@ -89,10 +90,23 @@ CertificateError = SSLCertVerificationError
 
 class MemoryBIO:
     def __init__(self) -> None:
-        _refuse("TLS on buffers, which asyncio's streams use")
+        refuse(ON_BUFFERS)
 
 
-class SSLObject(MemoryBIO): ...
+class SSLObject:
+    """Describes a connection of asyncio."""
+
+    server_side = False
+
+    def __init__(self, context: "SSLContext", server_hostname: str | None) -> None:
+        self.context = context
+        self.server_hostname = server_hostname
+
+    def selected_alpn_protocol(self) -> None:
+        return None
+
+    def getpeercert(self, binary_form: bool = False) -> NoReturn:
+        refuse("reading or pinning the server's certificate")
 
 
 class SSLContext:
@@ -105,7 +119,7 @@ class SSLContext:
 
     def __init__(self, protocol: int = PROTOCOL_TLS) -> None:
         if protocol not in (PROTOCOL_TLS, PROTOCOL_TLS_CLIENT):
-            _refuse("servers, or a choice of the version")
+            refuse("servers, or a choice of the version")
         self.protocol = protocol
         self.check_hostname = protocol == PROTOCOL_TLS_CLIENT
         self.verify_mode = VerifyMode(2 if self.check_hostname else 0)
@@ -121,7 +135,7 @@ class SSLContext:
         self, cafile: Any = None, capath: Any = None, cadata: Any = None
     ) -> None:
         if capath or (cadata and not isinstance(cadata, str)):
-            _refuse(f"CAs in a directory or in DER; {CA_HINT}")
+            refuse(f"CAs in a directory or in DER; {CA_HINT}")
         if cadata:
             self._authorities.add(cadata.encode().strip())
         if cafile and os.fsdecode(cafile).endswith("/certifi/cacert.pem"):
@@ -130,16 +144,16 @@ class SSLContext:
             self._authorities.add(Path(os.fsdecode(cafile)).read_bytes().strip())
 
     def load_cert_chain(self, *_: object, **__: object) -> NoReturn:
-        _refuse("client certificates")
+        refuse("client certificates")
 
     def set_ciphers(self, _: str) -> NoReturn:
-        _refuse("a choice of ciphers")
+        refuse("a choice of ciphers")
 
     def set_alpn_protocols(self, _: list[str]) -> None:
         """Offers none. The caller sees what it would with a server that lacks ALPN."""
 
-    def wrap_bio(self, *_: object, **__: object) -> SSLObject:
-        return SSLObject()
+    def wrap_bio(self, *_: object, **__: object) -> NoReturn:
+        refuse(ON_BUFFERS)
 
     def wrap_socket(
         self,
@@ -151,7 +165,7 @@ class SSLContext:
         session: object = None,
     ) -> "SSLSocket":
         if server_side or sock.is_bound:
-            _refuse("servers, or sockets with a source address")
+            refuse("servers, or sockets with a source address")
         secure = SSLSocket(sock.family, sock.type)
         secure.settimeout(sock.gettimeout())
         secure.context, secure.server_hostname = self, server_hostname
@@ -167,13 +181,26 @@ class SSLContext:
         self, descriptor: int, name: str | bytes | None, timeout: float | None
     ) -> None:
         """Starts TLS on a connected socket, in place."""
+        self.begin_handshake(descriptor, name, timeout)
+        self.finish_handshake(descriptor, name, timeout)
+
+    def begin_handshake(
+        self, descriptor: int, name: str | bytes | None, timeout: float | None
+    ) -> None:
+        """The socket becomes writable again when the handshake has ended."""
         self._check_options()
         if not name or descriptor not in sockets.connections:
-            _refuse("connections without `server_hostname`, or with a source address")
+            refuse("connections without `server_hostname`, or with a source address")
         host = (name if isinstance(name, bytes) else name.encode("idna")).decode()
-        reason = sockets.connections[descriptor].start_tls(host, timeout or None)
+        sockets.connections[descriptor].begin_tls(host, timeout or None)
+
+    def finish_handshake(
+        self, descriptor: int, name: str | bytes | None, timeout: float | None
+    ) -> None:
+        reason = sockets.connections[descriptor].finish_tls(timeout or None)
         if reason is None:
             return
+        host = os.fsdecode(name or "")
         if "certificate" in reason.lower():
             raise SSLCertVerificationError(
                 f"certificate verify failed for {host}: {reason}. "
@@ -188,15 +215,15 @@ class SSLContext:
             or self.maximum_version not in newest
             or self.options & (OP_NO_TLSv1_2 | OP_NO_TLSv1_3)
         ):
-            _refuse("a choice between TLS 1.2 and 1.3")
+            refuse("a choice between TLS 1.2 and 1.3")
         if self.verify_flags & VerifyFlags.VERIFY_CRL_CHECK_CHAIN:
-            _refuse("revocation lists")
+            refuse("revocation lists")
         if self.verify_mode or self.check_hostname:
             path = get_default_verify_paths().cafile
             if not self._trusts_defaults and not (
                 path and Path(path).read_bytes().strip() in self._authorities
             ):
-                _refuse(f"other CAs for one connection; {CA_HINT}")
+                refuse(f"other CAs for one connection; {CA_HINT}")
 
 
 class SSLSocket(sockets.Socket):
@@ -208,12 +235,12 @@ class SSLSocket(sockets.Socket):
 
     def connect(self, address: Any) -> None:
         if self.gettimeout() == 0:
-            _refuse("connecting without blocking")
+            refuse("connecting without blocking")
         super().connect(address)
         self.do_handshake()
 
     def bind(self, address: Any) -> NoReturn:
-        _refuse("servers, or sockets with a source address")
+        refuse("servers, or sockets with a source address")
 
     def do_handshake(self) -> None:
         if self._is_encrypted:
@@ -236,11 +263,8 @@ class SSLSocket(sockets.Socket):
         connection = self._connection()
         return len(connection.received) if connection else 0
 
-    def selected_alpn_protocol(self) -> None:
-        return None
-
-    def getpeercert(self, binary_form: bool = False) -> NoReturn:
-        _refuse("reading or pinning the server's certificate")
+    selected_alpn_protocol = SSLObject.selected_alpn_protocol
+    getpeercert = SSLObject.getpeercert
 
 
 def create_default_context(
@@ -269,5 +293,5 @@ def install() -> None:
     sys.modules["ssl"] = sys.modules[__name__]
 
 
-def _refuse(what: str) -> NoReturn:
+def refuse(what: str) -> NoReturn:
     raise SSLError(f"wasi:tls does not support {what}")

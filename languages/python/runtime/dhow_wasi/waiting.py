@@ -96,11 +96,11 @@ class Job:
 def outside_of_event_loop(turn: Turn | None = None) -> Iterator[None]:
     """Lets code start its own event loop, as it could in another thread."""
     loop = asyncio._get_running_loop()
-    if loop is None:
+    if not (loop or turn):
         yield
         return
     swap_task = vars(asyncio.tasks)["_swap_current_task"]
-    task = swap_task(loop, None)
+    task = loop and swap_task(loop, None)
     asyncio._set_running_loop(None)
     paused_loops.append(turn)
     try:
@@ -108,7 +108,8 @@ def outside_of_event_loop(turn: Turn | None = None) -> Iterator[None]:
     finally:
         paused_loops.pop()
         asyncio._set_running_loop(loop)
-        swap_task(loop, task)
+        if loop:
+            swap_task(loop, task)
 
 
 def catch_up() -> None:

@@ -1,8 +1,10 @@
 """Checks `sqlite3` on files. The native run shows that the expectations are right."""
 
+import importlib
 import os
 import shutil
 import sqlite3
+import sys
 import tempfile
 from contextlib import closing
 from pathlib import Path
@@ -13,7 +15,8 @@ def check() -> dict[str, bool]:
     with tempfile.TemporaryDirectory() as folder:
         path = f"{folder}/a.db"
         query(path, "CREATE TABLE t AS SELECT 1 AS a")
-        return check_locks(path) | check_files(path) | check_functions(path)
+        checks = check_locks(path) | check_files(path) | check_functions(path)
+        return checks | check_virtual_table(f"{folder}/b.db")
 
 
 def query(name: str, sql: str = "SELECT sum(a) FROM t") -> Any:
@@ -55,6 +58,19 @@ def check_files(path: str) -> dict[str, bool]:
         "missing folder": query(f"{path}.none/a.db") == "SQLITE_CANTOPEN",
         "missing database": query(f"file:{path}.none?mode=rw") == "SQLITE_CANTOPEN",
         "nothing created": not os.path.exists(f"{path}.none"),
+    }
+
+
+def check_virtual_table(path: str) -> dict[str, bool]:
+    """The schema selects the node's SQLite. The source must not, so it hides the words."""
+    name = "dhow_wasi.node_sqlite" if sys.platform == "wasi" else "sqlite3"
+    with closing(importlib.import_module(name).Connection(path)) as connection:
+        connection.execute(f"CREATE VIRTUAL TABLE t USING {'rtree'}(a, low, high)")
+    with closing(sqlite3.connect(path)) as connection, connection:
+        connection.execute("INSERT INTO t VALUES (1, 0, 2), (2, 5, 6)")
+    return {
+        "R-tree": query(path, "SELECT a FROM t WHERE low > 1") == 2,
+        "function beside an R-tree": query(path, "SELECT twice(2)") == 4,
     }
 
 

@@ -22,6 +22,7 @@ from werkzeug.exceptions import NotFound
 
 import database_checks
 import lock_checks
+import system_checks
 
 IN_CLUSTER = sys.platform == "wasi"
 KEY = "k" * 32
@@ -32,6 +33,7 @@ def check(url: str) -> dict[str, bool]:
     return {
         "httpx": httpx.get(url, timeout=60).json()["method"] == "GET",
         "httpx with asyncio": asyncio.run(get_twice(url)) == [200, 200],
+        **asyncio.run(check_streams(url)),
         "urllib": urllib.request.urlopen(url).status == 200,
         "pyjwt": jwt.decode(jwt.encode({"a": 1}, KEY), KEY, ["HS256"]) == {"a": 1},
         "jinja": render_template("page.html", name="<") == "<p>&lt;</p>",
@@ -49,6 +51,7 @@ def check(url: str) -> dict[str, bool]:
         **check_uploads(),
         **database_checks.check(),
         **lock_checks.check(),
+        **system_checks.check(),
         **(check_refusals(url) | check_psycopg() if IN_CLUSTER else {}),
     }
 
@@ -67,6 +70,38 @@ async def get_twice(url: str) -> list[int]:
     async with httpx.AsyncClient(timeout=60) as client:
         answers = await asyncio.gather(client.get(url), client.get(url))
     return [answer.status_code for answer in answers]
+
+
+async def check_streams(url: str) -> dict[str, bool]:
+    host, port = urlsplit(url).hostname, urlsplit(url).port
+
+    async def get(*, is_late: bool, name: str | None = host) -> bytes:
+        if is_late:
+            reader, writer = await asyncio.open_connection(host, port)
+            await writer.start_tls(ssl.create_default_context(), server_hostname=name)
+        else:
+            reader, writer = await asyncio.open_connection(
+                host, port, ssl=True, server_hostname=name
+            )
+        head = f"GET {urlsplit(url).path} HTTP/1.1\r\nHost: {host}\r\n\r\n"
+        # The stream is busy after the first letter.
+        writer.write(head[:1].encode())
+        writer.writelines([head[1:].encode(), b""])
+        status = await asyncio.wait_for(reader.readline(), 60)
+        writer.transport.abort()
+        return status
+
+    first, late, wrong = await asyncio.gather(
+        get(is_late=False),
+        get(is_late=True),
+        get(is_late=False, name="other.test"),
+        return_exceptions=True,
+    )
+    return {
+        "TLS in asyncio": b" 200 " in first if isinstance(first, bytes) else False,
+        "start_tls": late == first,
+        "wrong name in asyncio": isinstance(wrong, ssl.SSLCertVerificationError),
+    }
 
 
 def derive_keys() -> str:

@@ -4,9 +4,10 @@ import asyncio
 import contextvars
 import importlib
 import os
+import sqlite3
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, closing
 from typing import Annotated
 
 import anyio
@@ -187,6 +188,26 @@ async def lock_of_a_task():
     await asyncio.to_thread(lock.acquire)
     lock.release()
     return "acquired"
+
+
+@app.get("/search")
+def search():
+    """This statement also makes SQLModel use the node's SQLite."""
+    seen = []
+    for name in (os.environ["DATABASE"], ":memory:", ":memory:"):
+        with closing(sqlite3.connect(name)) as db:
+            db.row_factory = sqlite3.Row
+            db.executescript("CREATE VIRTUAL TABLE notes USING fts5(text); -- once")
+            with db:
+                rows = [{"text": "green tea"}, {"text": "coffee"}]
+                seen.append(
+                    db.executemany("INSERT INTO notes VALUES (:text)", rows).rowcount
+                )
+            db.execute("INSERT INTO notes VALUES ('black tea')")
+            db.rollback()
+            sql = "SELECT highlight(notes, 0, '[', ']') AS hit FROM notes(?)"
+            seen += map(dict, db.execute(sql, ["tea"]))
+    return seen
 
 
 @app.get("/late")

@@ -54,6 +54,7 @@ def orders(_: HttpRequest) -> HttpResponse:
         "starts": {value(Trunc("at", part)) for part in ("quarter", "week", "hour")}
         == {july},
         "time": value(TruncTime("at")) == localtime(AT).time(),
+        "local time": AT.astimezone().tzname() == "CEST",
         "sum of times": value(F("at") + later) == AT + later,
         "difference": value(F("at") - (AT - later)) == later,
     }
