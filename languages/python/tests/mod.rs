@@ -29,6 +29,10 @@ const MERGE: &str = "cp ../py-sqlite/web.py sqlite_web.py; cd ../py-postgres
 const PREBUILT: &str = "[build]\ncommand = 'true'\noutput = 'app.wasm'\n";
 /// Makes a project use the packages and the program of `py-app`.
 const REUSE_BUILD: &str = "ln -s ../py-app/.dhow ../py-app/app.wasm .; rm pyproject.toml; cp ../py-app/dhow.toml .";
+/// Changes a packed file.
+const REWRITE: &str = "import os; print('end', file=open('static/page.css', 'a'), flush=True)
+os.rename('static/page.css', 'static/moved'); text = open('static/moved').read()
+print('teal' in text and text.endswith('end\\n'), os.listdir('static'))";
 /// Django has no type annotations.
 const LINT: &str = r#""$TOOLS/bin/ruff" check --extend-exclude .dhow; "$TOOLS/bin/ruff" format --diff ./*.py shop
     printf 'follow_imports = "silent"\n[[tool.mypy.overrides]]\nmodule = "django.*"
@@ -171,6 +175,7 @@ fn check_commands(trial: &Trial) {
         ("module", &["python3", "-u", "-m", "calendar", "2024", "2"], 0, "February 2024"),
         ("error", &["python", "-c", "1 / 0"], 1, "ZeroDivisionError"),
         ("hook", &["python", "-c", "import sys; sys.excepthook = lambda *e: print('got', e[1]); 1 / 0"], 1, "got div"),
+        ("rewrite", &["python", "-c", REWRITE], 0, "True ['moved']"),
         ("server", &["gunicorn", "web:app"], 127, "remove the container's `command`"),
     ] {
         let found = run_job(trial, name, pod(&[]), command);

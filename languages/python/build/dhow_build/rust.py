@@ -175,10 +175,11 @@ def _cargo(work: Path, manifest: Path, features: list[str]) -> str:
         wrapper.write_text(WRAPPER)
         wrapper.chmod(0o755)
         return _cargo(work, manifest, features)
-    if cargo.returncode and _update_libc(work, manifest):
-        return _cargo(work, manifest, features)
     if cargo.returncode:
-        raise Failure(f"{explain(''.join(log))} (see {work / 'cargo.log'})")
+        problem = explain("".join(log))
+        if problem != NEEDS_C and _update_libc(work, manifest):
+            return _cargo(work, manifest, features)
+        raise Failure(f"{problem} (see {work / 'cargo.log'})")
     rows = map(json.loads, (work / "messages.json").read_text().splitlines())
     files = [file for row in rows for file in row.get("filenames", [])]
     return str([file for file in files if file.endswith(".wasm")][-1])

@@ -13,7 +13,7 @@ import sys
 from types import ModuleType
 from typing import Any
 
-from . import files, signals, threads
+from . import files, threads
 
 INTERPRETER = re.compile(r"python[\d.]*")
 # Output is always unbuffered, and no bytecode is written.
@@ -34,7 +34,8 @@ def run(settings: dict[str, Any]) -> None:
     """Ends the program."""
     # The world of a copied adapter lacks these interfaces.
     environment = importlib.import_module("wit_world.imports.environment")
-    status, signals.is_command = 0, True
+    files.is_command = True
+    status = 0
     try:
         scripts = settings.get("scripts", {})
         _dispatch(_with_entry(environment.get_arguments(), settings), scripts)

@@ -3,6 +3,7 @@
 
 import contextlib
 import errno
+import functools
 import gc
 import glob
 import io
@@ -30,6 +31,8 @@ TOOLS |= {"ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo"}
 UNUSED = ("__pycache__", ".so", ".dylib", ".pyd", ".exe", ".pyi", ".pyc", ".po")
 # The ending of an extension that componentize-py has linked into the program.
 LINKED = ".cpython-314-wasm32-wasi.so"
+# The functions that change a file without opening it, and the number of their paths.
+CHANGES = {"remove": 1, "rename": 2, "replace": 2, "truncate": 1, "unlink": 1}
 BUILT_AT = int(time.time())
 _BUILD_DIRECTORIES = tuple(filter(None, sys.path))
 
@@ -43,6 +46,8 @@ except ImportError:
 
 # Whether the build is over.
 is_mounted = False
+# Whether this is the container's only instance. Others would not see a file's change.
+is_command = False
 # Whether `/` stands in for the project's directory, which a read-only root lacks.
 _is_project_at_root = False
 _libc_chdir = os.chdir
@@ -187,7 +192,7 @@ def install(roots: list[str]) -> None:
     elif os.path.exists(listing := f"{PROJECT}/.dhow/withheld.json"):
         with open(listing, "rb") as file:
             _withheld.update(json.load(file))
-    overlays = {
+    overlays: dict[int, Any] = {
         id(overlay.replaced): overlay
         for overlay in (
             _Overlay(open, _open),
@@ -200,6 +205,9 @@ def install(roots: list[str]) -> None:
             _Overlay(os.access, lambda _, mode, **__: not mode & os.W_OK),
         )
     }
+    for name, count in CHANGES.items():
+        real = getattr(os, name)
+        overlays[id(real)] = staticmethod(functools.wraps(real)(_changing(real, count)))
     for kind in ("dir_fd", "effective_ids", "fd", "follow_symlinks"):
         capable = getattr(os, f"supports_{kind}")
         capable |= {overlays[id(it)] for it in capable if id(it) in overlays}
@@ -208,6 +216,36 @@ def install(roots: list[str]) -> None:
         names.update(
             {k: overlays[id(v)] for k, v in names.items() if id(v) in overlays}
         )
+
+
+def _changing(real: Callable[..., Any], count: int) -> Callable[..., Any]:
+    def change(*args: Any, **options: Any) -> Any:
+        if all(value is None for value in options.values()):
+            for path in args[:count]:
+                if isinstance(path, (str, os.PathLike)):
+                    _unpack(os.fsdecode(path))
+        return real(*args, **options)
+
+    return change
+
+
+def _unpack(given: str) -> None:
+    """Moves a packed file into the container, where the program can change it."""
+    path = os.path.abspath(given)
+    if path not in _files:
+        return
+    # A volume's file may be newer, and the program has read the packed one in its place.
+    if not (is_command and is_in_project(path)) or _is_in_container(path):
+        raise OSError(errno.EROFS, "The program's own files are read-only", given)
+    packed = _files.pop(path)
+    try:
+        with open(path, "xb") as file:
+            file.write(zlib.decompress(packed[1]))
+    except OSError:
+        _files[path] = packed
+        raise
+    folder, name = os.path.split(path)
+    _directories[folder].remove(name)
 
 
 def _walk(
@@ -255,6 +293,8 @@ class _Overlay:
         if not (is_active and args and isinstance(args[0], (str, os.PathLike))):
             return self.real(*args, **options)
         given = os.fsdecode(args[0])
+        if self.writes(*args[1:], **options):
+            _unpack(given)
         path = _absolute(given)
         is_packed = path in _files or path in _directories
         if is_packed and given and options.get("dir_fd") is None:
@@ -268,6 +308,11 @@ class _Overlay:
         elif is_in_project(os.path.abspath(given)) and options.get("dir_fd") is None:
             return self._in_project(given, *args[1:], **options)
         return self.real(*args, **options)
+
+    def writes(self, mode: Any = "r", *_: object, **options: Any) -> bool:
+        if self.packed is _open_descriptor and options.get("dir_fd") is None:
+            return bool(options.get("flags", mode) & os.O_WRONLY)
+        return self.packed is _open and not set(str(mode)).isdisjoint("aw+")
 
     def creates(self, mode: object = "r", *_: object, **options: object) -> bool:
         if self.packed is _open_descriptor:

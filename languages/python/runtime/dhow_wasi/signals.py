@@ -15,10 +15,8 @@ from typing import Any
 
 from componentize_py_types import Err
 
-from . import identity, waiting
+from . import files, identity, waiting
 
-# A handler's instance gets no signals, because it ends without notice.
-is_command = False
 _set_handler = signal.signal
 # The file, its stream and its pollable. None of them may be freed before the next.
 _notice: list[Any] = []
@@ -41,7 +39,8 @@ def install() -> None:
 
 def _signal(number: int, handler: Any, /) -> Any:
     previous = _set_handler(number, handler)
-    if number == signal.SIGTERM and handler != signal.SIG_DFL and is_command:
+    # A handler's instance gets no signals, because it ends without notice.
+    if number == signal.SIGTERM and handler != signal.SIG_DFL and files.is_command:
         _open_notice()
     return previous
 

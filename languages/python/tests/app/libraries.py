@@ -127,6 +127,8 @@ def check_uploads() -> dict[str, bool]:
     return {
         "instance": os.listdir(current_app.instance_path) == ["a"],
         "new and packed files": {"new", "page.css"} <= set(os.listdir("static")),
+        "replaced file": not IN_CLUSTER
+        or raises(OSError, "read-only", os.replace, "static/new", "static/page.css"),
         "upload": b"".join(send("uploads", "a").iter_encoded()) == b"saved",
         "outside the project": raises(NotFound, "", send, ".", "etc/hosts"),
     }
