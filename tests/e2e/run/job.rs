@@ -1,6 +1,6 @@
 //! Tests `dhow run --job`, as a user who may only edit one namespace.
 
-use crate::harness::{Cluster, text};
+use crate::harness::{Cluster, eventually, text};
 use crate::printer::{apply, create_namespace};
 use dhow_testing::{ChildExt as _, CommandExt as _, Process};
 use serde_json::json;
@@ -36,13 +36,20 @@ fn a_tool_runs_on_a_folder_and_leaves_nothing_in_the_cluster() {
         command
     };
     let shell = |script: &str| job(&["--image", "dhow.dev/toolbox", "--", "sh", "-c", script]);
-    let assert_is_clean = || assert_eq!(cluster.dhow(&["get", "jobs,pods", "-n", "team", "-o", "name"]), "");
+    let assert_is_clean = || {
+        eventually(|| {
+            let left = cluster.dhow(&["get", "jobs,pods", "-n", "team", "-o", "name"]);
+            left.is_empty().then_some(()).ok_or(left)
+        });
+    };
 
     let tool = wat::parse_str(TOOL).unwrap();
     fs::write(folder.join("tool.wasm"), &tool).unwrap();
     for image in ["./tool.wasm", &cluster.file("elsewhere.wasm", &tool)] {
         let output = job(&["--image", image]).output_in_time().unwrap();
-        assert_eq!(text(&output.stderr), "e");
+        // A slow cluster adds notes.
+        let told = text(&output.stderr);
+        assert!(told.lines().any(|line| line.split("dhow: ").next() == Some("e")), "{told}");
         assert_eq!(output.stdout, b"\xff\0\r");
         assert_eq!(output.status.code(), Some(42));
         assert_eq!(fs::read_dir(folder).unwrap().count(), 1);

@@ -139,7 +139,7 @@ async fn run_tool(place: &Place<'_>, job: &Job, inputs: Arc<Inputs>) -> anyhow::
         return Ok(Outcome { code: if output::is_lost() { 1 } else { CODE_BROKEN_PIPE }, results: None });
     };
     if code == CODE_KILLED {
-        tell("exit code 137 usually means that the tool ran out of memory; `--memory` sets its limit");
+        tell("exit code 137 usually means that the tool ran out of memory (see `--memory`), or lost its Pod");
     }
     let Some(folder) = &inputs.folder else { return Ok(Outcome { code, results: None }) };
     let directory = folder.directory.clone();

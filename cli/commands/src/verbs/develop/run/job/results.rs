@@ -120,8 +120,11 @@ impl Results {
         // Directories come before their content, so this one has been removed or withheld.
         let Some(parent) = parent else { return Ok(Action::Withhold(Obstacle::Changed)) };
         if *result == Item::Directory {
-            sys::mkdirat(&parent, name, Mode::from_raw_mode(0o777))?;
-            return Ok(Action::Write);
+            return match sys::mkdirat(&parent, name, Mode::from_raw_mode(0o777)) {
+                // Another run in this folder may have been faster.
+                Ok(()) | Err(Errno::EXIST) => Ok(Action::Write),
+                Err(err) => Err(err.into()),
+            };
         }
         let staged = self.staging.path().join(path);
         if let Some((Item::File(_), stat)) = &local {
