@@ -16,6 +16,7 @@ mod diagnosis;
 mod dormant;
 mod embedded;
 mod enrollment;
+mod entry_points;
 mod families;
 mod feeds;
 mod hardening;

@@ -88,6 +88,9 @@ pub enum Refusal {
     NotAccepting,
 }
 
+/// The Pods of a node that have refused a client's connection.
+pub(crate) type RefusingPods = Mutex<BTreeSet<Uid>>;
+
 pub(crate) struct Pod {
     pub(crate) identity: PodIdentity,
     rx_bytes: AtomicU64,
@@ -108,6 +111,7 @@ pub(crate) struct Pod {
     callers: Mutex<Vec<(Arc<Workload>, Arc<Edge>)>>,
     sockets: Mutex<Sockets>,
     census: Arc<Census>,
+    refusing: Arc<RefusingPods>,
     /// See [`PodNet::shared`].
     shared: Mutex<Vec<Weak<dyn Any + Send + Sync>>>,
 }
@@ -125,7 +129,7 @@ struct Sockets {
 }
 
 impl Pod {
-    pub(crate) fn new(identity: PodIdentity, census: Arc<Census>) -> Pod {
+    pub(crate) fn new(identity: PodIdentity, census: Arc<Census>, refusing: Arc<RefusingPods>) -> Pod {
         let sockets = Sockets {
             open: true,
             tcp: Ports::default(),
@@ -154,6 +158,7 @@ impl Pod {
             on_host: AtomicBool::new(false),
             sockets: Mutex::new(sockets),
             census,
+            refusing,
             shared: Mutex::default(),
         }
     }
@@ -336,6 +341,7 @@ impl Pod {
                 None => *accepted = accepted.saturating_add(1),
                 Some(cause) => {
                     first_refusal.get_or_insert_with(dhow_tasks::now);
+                    self.refusing.lock().insert(self.identity.uid.clone());
                     (*refused, *refused_port, *refusal) = (refused.saturating_add(1), to.port(), cause);
                 }
             }

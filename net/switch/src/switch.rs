@@ -151,6 +151,7 @@ struct Inner {
     held: Held,
     known: PolicyCache,
     census: Arc<Census>,
+    refusing: Arc<crate::pod::RefusingPods>,
 }
 
 #[derive(Default)]
@@ -194,6 +195,7 @@ impl Switch {
             held: Held::new(),
             known: PolicyCache::default(),
             census: Arc::default(),
+            refusing: Arc::default(),
         }))
     }
 
@@ -210,13 +212,18 @@ impl Switch {
             Some(pod) => pod.clone(),
             None => {
                 let uid = identity.uid.clone();
-                let pod = Arc::new(Pod::new(identity, self.0.census.clone()));
+                let pod = Arc::new(Pod::new(identity, self.0.census.clone(), self.0.refusing.clone()));
                 pods.by_ip.extend(pod.identity.ips.iter().map(|ip| (ip, pod.clone())));
                 pods.by_uid.insert(uid, pod.clone());
                 pod
             }
         };
         PodNet::new(pod, self)
+    }
+
+    /// Returns the Pods that have refused a client's connection since the previous call.
+    pub fn take_refusing_pods(&self) -> Vec<Uid> {
+        std::mem::take(&mut *self.0.refusing.lock()).into_iter().collect()
     }
 
     /// The network of a pod that has been let in.

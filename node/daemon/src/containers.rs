@@ -3,6 +3,7 @@
 //! `start` pulls and starts a container, using `prepare` and `linking`. `exec` and `toolbox` run commands alongside it.
 
 mod commands;
+mod entry;
 mod env_files;
 pub(crate) mod exec;
 pub(crate) mod hooks;
@@ -14,6 +15,7 @@ mod prepare;
 pub(crate) mod probes;
 mod quick_code;
 pub(crate) mod saved_exits;
+mod shim;
 pub(crate) mod slots;
 pub(crate) mod start;
 mod termination_message;

@@ -124,11 +124,17 @@ pub(crate) async fn call(
     set_running: impl FnOnce(),
 ) -> wasmtime::Result<Result<(), ()>> {
     match pre {
-        CommandPre::P1(pre) => {
+        CommandPre::P1(pre, function) => {
             let instance = pre.instantiate_async(&mut *store).await?;
-            let start = instance.get_typed_func::<(), ()>(&mut *store, "_start")?;
+            let start = instance.get_typed_func::<(), ()>(&mut *store, function)?;
             set_running();
             start.call_async(store, ()).await.map(Ok)
+        }
+        CommandPre::Function(pre, function) => {
+            let instance = pre.instantiate_async(&mut *store).await?;
+            let function = instance.get_typed_func::<(), ()>(&mut *store, &**function)?;
+            set_running();
+            function.call_async(store, ()).await.map(Ok)
         }
         CommandPre::P2(pre) => {
             let command = pre.instantiate_async(&mut *store).await?;

@@ -715,6 +715,10 @@ async fn run(
                     }
                     command::run(engine, program, &templates[0], input.open(), sink, shared).await
                 }
+                [routed] if routed.program.inner.is_service => {
+                    let input = input.open();
+                    Box::pin(serve::resident::run(engine, routed, &templates[0], http, input, sink, shared)).await
+                }
                 _ => Box::pin(serve::run(engine, programs, templates, http, sink, shared)).await,
             }
         } => end,

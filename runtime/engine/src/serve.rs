@@ -22,6 +22,7 @@ pub(crate) mod ports;
 mod probe_reserve;
 mod request_body;
 mod request_copy;
+pub(crate) mod resident;
 mod routes;
 mod scheme;
 pub(crate) mod stalls;
@@ -31,8 +32,8 @@ mod waiting;
 
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -64,6 +65,7 @@ use outcomes::{CountedBody, CountedClient, Exchange};
 use ports::{Ports, listen};
 use probe_reserve::ProbeReserve;
 use request_body::RequestBody;
+use resident::Resident;
 use routes::Routes;
 use stalls::StallLimit;
 use truncated_responses::is_truncated;
@@ -358,6 +360,8 @@ async fn identity_of(net: &PodNet, stream: &Stream) -> Option<HeaderValue> {
 struct Server {
     instances: Arc<Instances>,
     crowd: ConcurrentInstances,
+    /// Set if the program is a service, whose only instance gets all requests.
+    resident: OnceLock<Resident>,
     /// What the first program of an application has to know of the others.
     application: Option<Box<Application>>,
     linger_max: Duration,
@@ -388,6 +392,7 @@ impl Server {
         Arc::new(Self {
             instances: instances.clone(),
             crowd: ConcurrentInstances::new(engine.linger_max()),
+            resident: OnceLock::new(),
             application,
             linger_max: engine.linger_max(),
             stall_limit: StallLimit::new(Some(instances.memory().clone()), engine.stall_grace()),
@@ -475,8 +480,12 @@ impl Server {
             Err(response) => return *response,
         };
         self.shared.requests().asked.fetch_add(1, Ordering::Relaxed);
-        // A component's call gets an instance of its own, which can then know the depth of the call.
-        let answer = if server.instances.are_shared() && caller.requester != Requester::Component {
+        let answer = if let Some(resident) = server.resident.get() {
+            let answer = Box::pin(resident.answer(&server.instances, request, caller.requester)).await;
+            drop(open);
+            answer
+        } else if server.instances.are_shared() && caller.requester != Requester::Component {
+            // A component's call gets an instance of its own instead, which can then know the depth of the call.
             let answer = server.answer_shared(request, caller.requester, guests).await;
             drop(open);
             answer

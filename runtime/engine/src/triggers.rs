@@ -113,6 +113,10 @@ async fn start(
                         for a messaging handler, or push a Spin component with the `spin.toml` that has its trigger"
                 .to_owned());
         }
+        if own.is_empty() && handlers.is_some() && spin.is_none() {
+            log("warning: the program also exports an event handler, which is not called: set the variable \
+                 `subscriptions` for a messaging handler, or push it with the `spin.toml` that has its trigger");
+        }
         sources.extend(own.into_iter().map(|(handler, source)| (index, handler, source)));
     }
     sources.extend(open_mqtt_sources(&triggered, &log).await?);

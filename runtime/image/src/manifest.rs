@@ -211,6 +211,9 @@ struct Start {
 pub struct Defaults {
     /// The arguments behind the program that belong to it whatever the Pod's `args` are.
     pub entrypoint: Vec<String>,
+    /// The function to call, if the image names its program as `FILE#FUNCTION`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub function: Option<String>,
     /// The arguments behind those, which the Pod's `args` replace.
     pub args: Vec<String>,
     /// The environment, under that of the Pod.
@@ -239,7 +242,11 @@ impl ImageConfig {
         let mut entrypoint = entrypoint.unwrap_or_default();
         let mut args = cmd.unwrap_or_default();
         let first = if entrypoint.is_empty() { &mut args } else { &mut entrypoint };
-        let program = (!first.is_empty()).then(|| first.remove(0));
+        let mut program = (!first.is_empty()).then(|| first.remove(0));
+        let function = program.as_mut().and_then(|path| {
+            let function = path.split_off(path.find(".wasm#")? + ".wasm".len());
+            Some(function["#".len()..].to_owned())
+        });
         let program = program.map(|path| match path.strip_prefix('/') {
             Some(absolute) => clean(absolute),
             None => clean(&format!("{working_dir}/{path}")),
@@ -247,7 +254,7 @@ impl ImageConfig {
         let env = env.unwrap_or_default();
         let env = env.iter().filter_map(|pair| pair.split_once('=')).map(|(k, v)| (k.to_owned(), v.to_owned()));
         let working_dir = (!working_dir.is_empty()).then(|| format!("/{}", clean(&working_dir)));
-        (program, Defaults { entrypoint, args, env: env.collect(), working_dir, ..Defaults::default() })
+        (program, Defaults { entrypoint, function, args, env: env.collect(), working_dir, ..Defaults::default() })
     }
 }
 
@@ -379,6 +386,9 @@ mod tests {
             assert_eq!(found.as_deref(), program);
             assert_eq!((&defaults.entrypoint[..], &defaults.args[..]), (&owned(entrypoint)[..], &owned(args)[..]));
         }
+        let config = json!({"config": {"Entrypoint": ["/app.wasm#other"]}});
+        let (program, defaults) = serde_json::from_value::<ImageConfig>(config).unwrap().start();
+        assert_eq!((program.as_deref(), defaults.function.as_deref()), (Some("app.wasm"), Some("other")));
         for (diff_ids, layers, good) in [(0, 3, true), (3, 3, true), (2, 3, false)] {
             let config = json!({"rootfs": {"type": "layers", "diff_ids": vec!["sha256:0"; diff_ids]}});
             assert_eq!(serde_json::from_value::<ImageConfig>(config).unwrap().check(layers).is_ok(), good);

@@ -17,10 +17,17 @@ pub const KEYVALUE: &str = "dhow.dev/keyvalue";
 /// They are the namespace's, on all nodes.
 pub const OF_CLUSTER: &str = "cluster";
 
+/// Whether a handler's `wasi:cli/run` runs in one instance with it, as in a service of wasmCloud: `true` or `false`.
+pub const RUN_BESIDE_HANDLER: &str = "dhow.dev/run-beside-handler";
+
 /// Those that say one of a few words.
-const WORDS: [(&str, &[&str]); 3] =
-    [(CORE_DUMP, &["true", "false"]), (HTTP_CLIENT_IDENTITY, &["true", "false"]), (KEYVALUE, &[OF_CLUSTER])];
-const KNOWN: [&str; 9] = [
+const WORDS: [(&str, &[&str]); 4] = [
+    (CORE_DUMP, &["true", "false"]),
+    (HTTP_CLIENT_IDENTITY, &["true", "false"]),
+    (KEYVALUE, &[OF_CLUSTER]),
+    (RUN_BESIDE_HANDLER, &["true", "false"]),
+];
+const KNOWN: [&str; 10] = [
     CORE_DUMP,
     HANDLER_TIMEOUT,
     HTTP_CLIENT_IDENTITY,
@@ -30,6 +37,7 @@ const KNOWN: [&str; 9] = [
     KEYVALUE,
     PER_NODE,
     PER_SITE,
+    RUN_BESIDE_HANDLER,
 ];
 
 /// The faults of these annotations; `path` is `metadata.annotations`, `tree` the pod or the template.
@@ -75,7 +83,7 @@ mod tests {
         let want = "metadata.annotations[dhow.dev/http-resue]: unknown annotation; known annotations are dhow.dev/core-dump, \
                     dhow.dev/handler-timeout, \
                     dhow.dev/http-client-identity, dhow.dev/http-concurrency, dhow.dev/http-requests, dhow.dev/http-reuse, dhow.dev/keyvalue, \
-                    dhow.dev/per-node, dhow.dev/per-site";
+                    dhow.dev/per-node, dhow.dev/per-site, dhow.dev/run-beside-handler";
         assert_eq!(warnings(&Path::root("metadata.annotations"), &tree), [want]);
     }
 

@@ -111,7 +111,7 @@ fn stand_in(namespace: &str) -> Arc<Pod> {
         hostname: String::new(),
         service_account: String::new(),
     };
-    let pod = Pod::new(identity, Arc::default());
+    let pod = Pod::new(identity, Arc::default(), Arc::default());
     let labels = vec![(LABEL.to_owned(), "true".to_owned())];
     pod.set_workload(Arc::new(Workload { namespace: namespace.to_owned(), labels, ..Workload::default() }));
     Arc::new(pod)

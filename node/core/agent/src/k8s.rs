@@ -113,6 +113,7 @@ objects! {
             readiness_gates: Vec<PodReadinessGate>,
             resources: ResourceRequirements,
             restart_policy: String,
+            runtime_class_name: String,
             scheduler_name: String,
             service_account_name: String,
             set_hostname_as_fqdn = "setHostnameAsFQDN": bool,

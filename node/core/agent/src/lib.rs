@@ -42,6 +42,7 @@ pub mod probe;
 pub mod rate;
 pub mod readiness;
 pub mod renewal;
+pub mod shim;
 pub mod spec;
 mod status;
 pub mod stuck;

@@ -140,6 +140,8 @@ pub enum Degradation {
         port: u16,
         /// True if the Pod listened on that port, but only on its loopback address or without accepting.
         has_listener: bool,
+        /// Whether the container is a handler, whose ports are all open from its start.
+        is_handler: bool,
         /// The reason of the last refusal.
         error: String,
     },

@@ -145,6 +145,8 @@ pub(crate) struct PodRun {
     watched: Vec<outcomes::WatchedWork>,
     /// Since when all its containers are ready, and none is being stopped.
     serving_since: Option<Time>,
+    /// The time of the last event about a port that it does not offer.
+    unserved_told_at: Option<Time>,
     deletion: Deletion,
     delete_backoff: Backoff,
     timetable: Option<Box<Timetable>>,
@@ -188,6 +190,7 @@ impl PodRun {
             overruled: false,
             amend_backoff: Backoff::writes(),
             judged_at: None,
+            unserved_told_at: None,
             watched: Vec::new(),
             serving_since: None,
             deletion: Deletion::Open { until: None },

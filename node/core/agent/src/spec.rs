@@ -20,6 +20,12 @@ pub fn container<'a>(pod: &'a Pod, name: &str) -> Option<&'a Container> {
     spec.init_containers.iter().flatten().chain(&spec.containers).find(|c| c.name == name)
 }
 
+/// Returns the TCP ports that a container declares.
+pub(crate) fn tcp_ports(container: &Container) -> impl Iterator<Item = u16> {
+    let tcp = container.ports.iter().flatten().filter(|port| port.protocol.as_deref().is_none_or(|it| it == "TCP"));
+    tcp.filter_map(|port| u16::try_from(port.container_port).ok())
+}
+
 /// Whether a container may write to its volumes alone.
 pub fn has_read_only_root(container: &Container) -> bool {
     container.security_context.as_ref().is_some_and(|context| context.read_only_root_filesystem == Some(true))
@@ -121,7 +127,6 @@ pub fn container_spec(
     (mounts, scratch): (Vec<Mount>, Vec<Scratch>),
 ) -> ContainerSpec {
     let meta = &pod.metadata;
-    let ports = container.ports.iter().flatten();
     ContainerSpec {
         pod_uid: Uid::new(meta.uid.as_deref().unwrap_or_default()),
         namespace: meta.namespace.clone().unwrap_or_default(),
@@ -139,10 +144,7 @@ pub fn container_spec(
         bounds: bounds(pod, container),
         extended_resources: extended_resources(container).cloned().collect(),
         pod_limits: pod_limits(pod),
-        http_ports: ports
-            .filter(|p| p.protocol.as_deref().is_none_or(|protocol| protocol == "TCP"))
-            .filter_map(|p| u16::try_from(p.container_port).ok())
-            .collect(),
+        http_ports: tcp_ports(container).collect(),
         http: serving(meta.annotations.as_deref()),
         spin: None,
         node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::{ContainerRef, In, StartFault, spec};
+use dhow_agent::{ContainerRef, In, StartFault, entry, spec};
 use dhow_image::Image;
 use tokio::sync::mpsc;
 
@@ -13,7 +13,7 @@ use crate::containers::slots::Lease;
 
 /// Returns the image with the program that a command names, if that is one of its further programs.
 pub(super) fn named(containers: &Containers, image: &Image, words: &[String]) -> Option<Image> {
-    containers.images.store().command(image, &spec::program_name(words.first()?))
+    containers.images.store().command(image, &spec::program_name(entry::split(words.first()?).0))
 }
 
 /// Returns the image with the program of the container's `command`.

@@ -9,6 +9,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_agent::entry;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, EventKind, PodEvent, StartFault, spec};
 use dhow_engine::{Container, Io};
@@ -97,6 +98,15 @@ enum Program {
     Own,
 }
 
+/// Removes the function from a first word of the form `FILE#FUNCTION`, and returns it unless it is `_start`.
+fn take_function(words: &mut [String]) -> Option<String> {
+    let word = words.first_mut()?;
+    let (file, function) = entry::split(word);
+    let function = function.filter(|name| *name != "_start").map(str::to_owned);
+    word.truncate(file.len());
+    function
+}
+
 fn program_of(words: &[String], view: &ContainerFiles, named: Option<Image>) -> Program {
     let Some(word) = words.first() else { return Program::Own };
     match (word.ends_with(".wasm") && view.may_have(word), named) {
@@ -125,7 +135,8 @@ pub(crate) async fn start(
     pod: &Pod,
     command: Command,
 ) -> Result<StartedCommand, String> {
-    let Command { words, io, env } = command;
+    let Command { mut words, io, env } = command;
+    let function = take_function(&mut words);
     let sandbox = containers.sandboxes.with(&at.uid, |s| {
         let running = s.running.get(&at.container).map(|running| (running.attempt, running.container.clone()));
         (s.net.clone(), s.ips, s.volumes.clone(), s.images.get(&at.container).cloned().zip(running))
@@ -179,7 +190,11 @@ pub(crate) async fn start(
     let main_name = spec.args.first().filter(|_| commands::named(containers, &own, &spec.args).is_none());
     let own_names: Vec<&str> = main_name.into_iter().chain(image).map(String::as_str).collect();
     let substitution = words.first().filter(|_| is_second_instance).and_then(|word| substitution(word, &own_names));
-    let Some(program) = program.as_command() else {
+    let program = match function {
+        Some(name) => Some(program.as_function(&name).ok_or_else(|| entry::missing_function(&name))?),
+        None => program.as_command(),
+    };
+    let Some(program) = program else {
         if is_file {
             return Err("the program has no command to run: it only serves HTTP requests".to_owned());
         }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use dhow_agent::entry::{self, Entry, Exports};
 use dhow_agent::ephemeral::is_ephemeral;
 use dhow_agent::eviction::memory_volume_limits;
 use dhow_agent::k8s::{Container, Pod};
@@ -18,8 +17,7 @@ use tokio::sync::mpsc;
 use crate::containers::linking::{self, ProgramRequest};
 use crate::containers::slots::Lease;
 use crate::containers::termination_message::TerminationMessage;
-use crate::containers::{AttemptRef, Containers, commands, env_files, mqtt_home, quick_code, toolbox};
-use crate::events::warning;
+use crate::containers::{AttemptRef, Containers, commands, entry, env_files, mqtt_home, quick_code, shim, toolbox};
 use crate::images::apply_defaults;
 use crate::images::toolbox::is_toolbox;
 use crate::layout::{AttemptDir, Layout};
@@ -70,6 +68,7 @@ pub(super) async fn prepare(
         private.of_all_attempts().remove().await;
     }
     let Environment { env, own, links } = environment(containers, &pod, at, ips, &volumes).await?;
+    let image = shim::retain_components(image, &env)?;
     let env_bytes: usize = env.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len()).sum();
     if env_bytes.saturating_mul(image.others.len()) > ENV_COPIES_BYTES_MAX {
         return Err(StartFault::Config(format!(
@@ -98,8 +97,12 @@ pub(super) async fn prepare(
     let mut lease = containers.slots.lease(image.clone())?;
     let request = ProgramRequest { pod: &pod, at, image: &image, dir: &private.on_disk };
     let program = linking::program(containers, answers, request, &mut lease).await?;
-    let program = choose_entry(containers, &pod, at, program, &spec)?;
-    let program = quick_code::wait(containers, answers, AttemptRef { at, attempt }, program).await;
+    let container = container_of(&pod, at)?;
+    shim::check_files(containers, (&pod, at), container, &image, (&spec, &view)).await?;
+    let entry = entry::choose(containers, (&pod, at), container, &image, &program)?;
+    quick_code::wait(containers, answers, AttemptRef { at, attempt }, entry::enter(&program, entry)).await;
+    let program = entry::enter(&program, entry);
+    shim::apply(containers, (&pod, at), container, &program, &mut spec, &mut specs);
     commands::load_helpers(containers, answers, &pod, at, (&image, &mut lease)).await?;
     let mut others = Vec::new();
     for (image, spec) in image.others.iter().zip(specs) {
@@ -137,34 +140,14 @@ pub(super) async fn prepare(
     Ok(Prepared { program, spec, others, io, net, last_word, lease, permit })
 }
 
-/// Returns the program with the entry point that the container asks for.
-fn choose_entry(
-    containers: &Containers,
-    pod: &Pod,
-    at: &ContainerRef,
-    program: Program,
-    spec: &ContainerSpec,
-) -> Result<Program, StartFault> {
-    if program.entry() == EntryPoint::Command {
-        return Ok(program);
-    }
-    // The manifest of a Spin application says how its components are entered.
-    let command = program.as_command().filter(|_| spec.spin.is_none());
-    let exports = if command.is_some() { Exports::AlsoCommand } else { Exports::OnlyHandlers };
-    match entry::of_handler(pod, container_of(pod, at)?, exports) {
-        Entry::Serve => {}
-        Entry::ServeWithWarning(reason, message) => containers.events.record(warning(pod, &at.uid, reason, message)),
-        Entry::RunCommand => return Ok(command.unwrap_or(program)),
-        Entry::Refuse(why) => return Err(StartFault::Create(why)),
-    }
-    Ok(program)
-}
-
 /// Returns whether a container never goes dormant. It then holds open files or threads, and counts as a command.
 fn stays_awake(layout: &Layout, program: &Program, spec: &ContainerSpec) -> bool {
     let stays_open =
         |mount: &Mount| !mount.below.as_os_str().is_empty() || mount.host.starts_with(layout.local_volumes());
-    program.entry() != EntryPoint::Http || spec.foreign_files || spec.mounts.iter().any(stays_open)
+    program.entry() != EntryPoint::Http
+        || program.has_one_instance()
+        || spec.foreign_files
+        || spec.mounts.iter().any(stays_open)
 }
 
 fn container_of<'a>(pod: &'a Pod, at: &ContainerRef) -> Result<&'a Container, StartFault> {

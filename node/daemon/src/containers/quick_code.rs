@@ -7,7 +7,7 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, In};
 use dhow_engine::{Container, Program};
 use dhow_health::code::WAIT_MAX_MS;
-use dhow_runtime_contract::{ContainerSpec, EntryPoint};
+use dhow_runtime_contract::ContainerSpec;
 use futures_util::future::try_join_all;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
@@ -18,15 +18,15 @@ const WAIT_MAX: Duration = Duration::from_millis(WAIT_MAX_MS);
 /// The interval at which a waiting container checks that it still may wait.
 const RECHECK: Duration = Duration::from_millis(200);
 
-/// Returns the program with the best code that its Pod may wait for. Handlers switch by themselves, so they never wait.
+/// Waits for optimized code, for as long as the Pod may. Handlers switch by themselves, so they never wait.
 pub(super) async fn wait(
     containers: &Containers,
     answers: &mpsc::Sender<In>,
     AttemptRef { at, attempt }: AttemptRef<'_>,
     program: Program,
-) -> Program {
-    if !program.is_quick() || program.entry() != EntryPoint::Command {
-        return program;
+) {
+    if !program.is_quick() || !program.has_one_instance() {
+        return;
     }
     let deadline = Instant::now() + WAIT_MAX;
     // A disconnected node would not hear that the other Pods have stopped serving.
@@ -40,7 +40,6 @@ pub(super) async fn wait(
         answers.send(In::QuickCode { at: at.clone(), attempt, state: Some(QuickCode::Waiting) }).await.ok();
         while timeout(RECHECK, program.optimization()).await.is_err() && may_wait() {}
     }
-    program.as_command().unwrap_or(program)
 }
 
 /// A server that starts from quick code.
@@ -59,7 +58,7 @@ impl QuickServer {
         let all = others.iter().map(|(program, _)| program).chain([first]);
         let programs: Vec<Program> = all.filter(|program| program.is_quick()).cloned().collect();
         let is_wagi = spec.spin.as_ref().is_some_and(|spin| spin.wagi_argv.is_some());
-        let is_command = first.entry() == EntryPoint::Command && !is_wagi;
+        let is_command = first.has_one_instance() && !is_wagi;
         (!programs.is_empty() && code::is_server(pod, &spec.name)).then_some(Self { programs, is_command })
     }
 

@@ -230,7 +230,11 @@ impl StartUp {
             set_up,
             containers: containers.clone(),
             eviction: self.eviction(containers),
-            meters: Arc::new(UsageMeters::new(containers.sandboxes.clone(), self.data.layout.clone())),
+            meters: Arc::new(UsageMeters::new(
+                containers.sandboxes.clone(),
+                containers.switch.clone(),
+                self.data.layout.clone(),
+            )),
             sandboxes: containers.sandboxes.clone(),
             location: containers.location.clone(),
             client: self.control.client.clone(),

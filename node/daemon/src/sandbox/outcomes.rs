@@ -3,7 +3,7 @@
 use dhow_agent::Degradation;
 use dhow_engine::Container;
 use dhow_health::work::{EXPIRY_MS, Outcomes, Work};
-use dhow_runtime_contract::{Finished, Usage};
+use dhow_runtime_contract::{EntryPoint, Finished, Usage};
 use dhow_switch::{ClientReading, Connections, Failure, PodNet, Refusal};
 use dhow_types::Time;
 
@@ -68,7 +68,7 @@ impl OutcomeMeter {
         ];
         let work = work.into_iter().filter(|(_, outcomes, ..)| outcomes.total() > 0);
         work.map(|(work, outcomes, first_failure, error)| Degradation::Worked { work, outcomes, first_failure, error })
-            .chain(net.and_then(|net| connected(connections, net)))
+            .chain(net.and_then(|net| connected(connections, net, container.entry())))
             .collect()
     }
 
@@ -92,7 +92,7 @@ fn describe(failure: Option<Failure>) -> String {
     }
 }
 
-fn connected(connections: Connections, net: &PodNet) -> Option<Degradation> {
+fn connected(connections: Connections, net: &PodNet, entry: EntryPoint) -> Option<Degradation> {
     let Connections { accepted, refused, first_refusal, refused_port: port, refusal } = connections;
     let outcomes = Outcomes { succeeded: accepted.into(), failed: refused.into() };
     let error = match refusal {
@@ -104,5 +104,7 @@ fn connected(connections: Connections, net: &PodNet) -> Option<Degradation> {
         Refusal::NotAccepting => format!("the program listens on port {port}, but does not accept connections in time"),
     };
     let has_listener = refusal != Refusal::NoListener;
-    (outcomes.total() > 0).then_some(Degradation::Connected { outcomes, first_refusal, port, has_listener, error })
+    let is_handler = entry != EntryPoint::Command;
+    let connected = Degradation::Connected { outcomes, first_refusal, port, has_listener, is_handler, error };
+    (outcomes.total() > 0).then_some(connected)
 }

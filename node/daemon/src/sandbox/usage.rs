@@ -13,7 +13,7 @@ use dhow_agent::{ContainerRef, Degradation, In};
 use dhow_engine::Container;
 use dhow_health::work::Outcomes;
 use dhow_runtime_contract::Usage;
-use dhow_switch::{PodNet, Traffic};
+use dhow_switch::{PodNet, Switch, Traffic};
 use dhow_tasks::{Stop, now};
 use dhow_types::{Time, Uid};
 use parking_lot::{Mutex, MutexGuard};
@@ -37,6 +37,7 @@ pub(crate) type MeterSlot = Arc<Mutex<Option<Box<Meter>>>>;
 /// Samples the usage of the node and its containers.
 pub(crate) struct UsageMeters {
     sandboxes: Arc<Sandboxes>,
+    switch: Switch,
     layout: Layout,
     inner: Mutex<Inner>,
 }
@@ -134,8 +135,8 @@ pub(crate) fn take_unsaved(container: &Container) -> Vec<Degradation> {
 }
 
 impl UsageMeters {
-    pub(crate) fn new(sandboxes: Arc<Sandboxes>, layout: Layout) -> Self {
-        Self { sandboxes, layout, inner: Mutex::default() }
+    pub(crate) fn new(sandboxes: Arc<Sandboxes>, switch: Switch, layout: Layout) -> Self {
+        Self { sandboxes, switch, layout, inner: Mutex::default() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -252,7 +253,10 @@ pub(crate) async fn sample(meters: Arc<UsageMeters>, answers: mpsc::Sender<In>, 
 }
 
 fn take_samples(meters: &UsageMeters) -> Vec<In> {
-    let (at, awake) = (now(), meters.sandboxes.awake());
+    // A refused connection wakes no dormant container.
+    meters.switch.take_refusing_pods().iter().for_each(|uid| meters.sandboxes.woke(uid));
+    let at = now();
+    let awake = meters.sandboxes.awake();
     let mut inner = meters.lock();
     if let Some(count) = host::cpu_ns() {
         let sample = Sample { at, count };

@@ -384,6 +384,7 @@ fn link<'a>(
     })?;
     let mut linked = Linked::new(digest, pre);
     linked.handlers = handlers;
+    linked.exports_run = has_command;
     linked.imports_working_dir = dhow_host::imports_working_dir(&component);
     if has_command && matches!(linked.pre, Pre::Http(_)) {
         // In the engine of commands, so that it takes no slot of the pool and gets a command's stack.

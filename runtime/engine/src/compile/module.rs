@@ -24,5 +24,8 @@ pub(crate) fn link(module: &Module) -> Result<Pre, LoadError> {
     dhow_interfaces::add_p1_to_linker(&mut linker, module)
         .map_err(|error| LoadError::Failed { why: format!("{error:#}") })?;
     let pre = linker.instantiate_pre(module).map_err(|error| LoadError::Compile { detail: format!("{error:#}") })?;
-    Ok(Pre::Command(Command { pre: CommandPre::P1(pre), imports_lifecycle: dhow_host::imports_stop_notice(module) }))
+    Ok(Pre::Command(Command {
+        pre: CommandPre::P1(pre, "_start".into()),
+        imports_lifecycle: dhow_host::imports_stop_notice(module),
+    }))
 }

@@ -1,5 +1,7 @@
 //! Loads a program: reads its kind and entry point from the file, and reports why it cannot run.
 
+mod entries;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -50,6 +52,10 @@ pub(crate) struct Linked {
     pub(crate) dedicated: Option<Arc<DedicatedPool>>,
     /// The `wasi:cli/run` of a program that has a handler too.
     pub(crate) command: Option<Command>,
+    /// Whether it exports that function, which a program with only event handlers cannot run.
+    pub(crate) exports_run: bool,
+    /// Whether its `command` runs in one instance with its HTTP handler.
+    pub(crate) is_service: bool,
     /// Whether Go's compiler has made it. The loader sets this.
     pub(crate) is_go: OnceLock<bool>,
     /// Whether it imports the function that tells its working directory.
@@ -67,6 +73,8 @@ impl Linked {
             handlers: None,
             dedicated: None,
             command: None,
+            exports_run: false,
+            is_service: false,
             is_go,
             imports_working_dir: false,
             _origin: None,
@@ -92,17 +100,21 @@ pub(crate) struct Command {
 /// A command of any WASI version.
 #[derive(Clone)]
 pub(crate) enum CommandPre {
-    P1(wasmtime::InstancePre<Guest>),
+    /// With the function to call, usually `_start`.
+    P1(wasmtime::InstancePre<Guest>, Arc<str>),
     P2(p2::CommandPre<Guest>),
     P3(p3::CommandPre<Guest>),
+    /// A function that the world of a component exports.
+    Function(InstancePre<Guest>, Arc<str>),
 }
 
 impl CommandPre {
     pub(crate) fn engine(&self) -> &wasmtime::Engine {
         match self {
-            Self::P1(pre) => pre.module().engine(),
+            Self::P1(pre, _) => pre.module().engine(),
             Self::P2(pre) => pre.engine(),
             Self::P3(pre) => pre.engine(),
+            Self::Function(pre, _) => pre.engine(),
         }
     }
 }
@@ -205,7 +217,7 @@ impl Program {
     /// Whether it is meant to run until its container is replaced, unlike a job.
     pub(crate) fn is_server(&self) -> bool {
         match &self.inner.pre {
-            Pre::Command(Command { pre: CommandPre::P1(pre), .. }) => {
+            Pre::Command(Command { pre: CommandPre::P1(pre, _), .. }) => {
                 pre.module().imports().any(|import| import.name() == "sock_listen")
             }
             pre => !matches!(pre, Pre::Command(_)),

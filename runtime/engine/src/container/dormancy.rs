@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::connect::InputSource;
 use super::packed::PackedSpec;
 use super::{DesiredState, End, EndGuard, Routed, Shared, set_working_dir_sources, templates, watch_requests};
-use crate::compile::program::Pre;
+use crate::compile::program::{Pre, Program};
 use crate::io::output::Sink;
 use crate::serve::Service;
 use crate::serve::instance_slots::Requester;
@@ -87,7 +87,8 @@ impl SavedProgram {
 
 /// Whether a container of these programs acts only when it gets a connection.
 pub(super) fn has_only_http_handlers(programs: &[Routed]) -> bool {
-    programs.iter().all(|routed| matches!(routed.program.inner.pre, Pre::Http(_))) && !triggers::are_used(programs)
+    let is_handler = |program: &Program| matches!(program.inner.pre, Pre::Http(_)) && !program.has_one_instance();
+    programs.iter().all(|routed| is_handler(&routed.program)) && !triggers::are_used(programs)
 }
 
 /// Starts a container. It opens its mounts and listeners once, so that errors appear now, and goes dormant if it can.

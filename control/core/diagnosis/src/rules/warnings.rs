@@ -37,12 +37,20 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             }
             let problem = match reason {
                 "ToolboxStandsIn" => Problem::expected("ToolboxStandsIn", "The toolbox replaces an image"),
+                // The client may be a stray one, and the event outlasts a repair.
+                "PortNotServed" => Problem::expected("PortNotServed", "A client tried a port that is not served"),
                 _ => Problem::warning("WarningEvent", format!("Warning event {reason}")),
+            };
+            let step = match reason {
+                "PortNotServed" => {
+                    "Make the Service's `targetPort` match the program's port, or a handler's `containerPort`."
+                }
+                _ => "Read the object's events.",
             };
             let problem = problem
                 .stated_in(event)
                 .evidence([format!("Last seen at {}.", event_time(event).to_rfc3339())])
-                .next("Read the object's events. This entry disappears 15 minutes after the last one.")
+                .next(format!("{step} This entry disappears 15 minutes after the last one."))
                 .view(View::Events);
             found.add_to(subject.clone(), Problem { pods: Vec::from_iter(pod.map(|_| about.name.clone())), ..problem });
         }

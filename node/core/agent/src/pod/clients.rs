@@ -9,6 +9,7 @@ use super::PodRun;
 use crate::container::{ContainerRun, OpenedPort};
 use crate::k8s::{Container, Probe};
 use crate::message::ContainerRef;
+use crate::spec::tcp_ports;
 use crate::status::ConditionReason;
 
 /// The change of the share of abandoned requests, in percentage points, that is worth a write.
@@ -135,9 +136,4 @@ impl PodRun {
         }
         container.awaited_port.into_iter().filter(is_missing).collect()
     }
-}
-
-fn tcp_ports(container: &Container) -> impl Iterator<Item = u16> {
-    let tcp = container.ports.iter().flatten().filter(|port| port.protocol.as_deref().is_none_or(|it| it == "TCP"));
-    tcp.filter_map(|port| u16::try_from(port.container_port).ok())
 }

@@ -108,9 +108,9 @@ impl PodRun {
             Degradation::Worked { work, outcomes, error, .. } => {
                 return self.worked(now, at, *work, *outcomes, error.clone());
             }
-            &Degradation::Connected { outcomes, first_refusal, port, has_listener, ref error } => {
-                let refusals = Refusals { first: first_refusal, port, has_listener, error: error.clone() };
-                return self.connected(now, at, outcomes, refusals);
+            &Degradation::Connected { outcomes, first_refusal, port, has_listener, is_handler, ref error } => {
+                let refusals = Refusals { first: first_refusal, port, has_listener, is_handler, error: error.clone() };
+                return self.connected(now, at, outcomes, refusals, out);
             }
             Degradation::Unconfirmed { verdict } => return self.note_doubt(now, at, *verdict),
             Degradation::WroteOutsideVolumes { folders } => {

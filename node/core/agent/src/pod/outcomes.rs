@@ -13,6 +13,7 @@ use super::PodRun;
 use crate::container::{ContainerStep, Halt};
 use crate::k8s::Container;
 use crate::status::ConditionReason;
+use crate::{EventKind, Out};
 
 /// One kind of work of one container, from a failure until the verdict expires.
 #[derive(Clone, Debug)]
@@ -31,11 +32,14 @@ pub(super) struct Refusals {
     pub(super) first: Option<Time>,
     pub(super) port: u16,
     pub(super) has_listener: bool,
+    pub(super) is_handler: bool,
     pub(super) error: String,
 }
 
 /// The shortest time between two writes that only name another callee.
 const RETELL_MS: u64 = 30_000;
+/// The shortest time between two events about ports that a Pod does not offer.
+const UNSERVED_EVERY_MS: u64 = 60_000;
 
 impl WatchedWork {
     fn health(&self) -> Health {
@@ -95,8 +99,16 @@ impl PodRun {
     }
 
     /// A refusal is the fault of a ready Pod that declares the port. One that declares none must at least listen on it.
-    pub(super) fn connected(&mut self, now: Time, at: usize, outcomes: Outcomes, refusals: Refusals) {
-        let Refusals { first, port, has_listener, error } = refusals;
+    /// Any other refusal may be the client's fault, so it gets an event and no verdict.
+    pub(super) fn connected(
+        &mut self,
+        now: Time,
+        at: usize,
+        outcomes: Outcomes,
+        refusals: Refusals,
+        out: &mut Vec<Out>,
+    ) {
+        let Refusals { first, port, has_listener, is_handler, error } = refusals;
         let containers = || self.pod.spec.iter().flat_map(|spec| &spec.containers);
         let owner = containers().find(|it| it.ports.iter().flatten().any(|it| it.container_port == i32::from(port)));
         let declares_none = containers().all(|it| it.ports.iter().flatten().next().is_none());
@@ -111,6 +123,15 @@ impl PodRun {
             self.worked(now, at, Work::Connections, outcomes, error);
         } else if let Some(run) = run.filter(|_| opened.is_none() && self.had_served(0, first)) {
             self.await_port(now, run, port);
+        } else if !is_offered {
+            let has_fixed_ports = is_handler && self.serving().count() == 1;
+            let grace_ms = if has_fixed_ports { 0 } else { start::STEP_MS };
+            let is_due = self.unserved_told_at.is_none_or(|told| now.ms_since(told) >= UNSERVED_EVERY_MS);
+            if is_due && self.had_served(grace_ms, first) {
+                self.unserved_told_at = Some(now);
+                let message = format!("A connection to the Pod was refused: {error}");
+                self.event(now, None, EventKind::Warning, "PortNotServed", message, out);
+            }
         }
     }
 

@@ -20,7 +20,7 @@ impl PodRun {
             shift(at);
         }
         self.judged_at.iter_mut().chain(&mut self.unproven_until).chain(&mut self.wake).for_each(shift);
-        self.serving_since.iter_mut().for_each(shift);
+        self.serving_since.iter_mut().chain(&mut self.unserved_told_at).for_each(shift);
         self.timetable.iter_mut().for_each(|table| table.shift(step_ms));
         self.report.timers().for_each(shift);
         self.asked.iter_mut().flat_map(|asked| &mut asked.until).for_each(shift);

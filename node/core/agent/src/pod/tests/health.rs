@@ -287,8 +287,48 @@ fn only_refusals_on_a_port_that_the_pod_offers_count() {
         sim.apply();
         sim.pass(if has_listener { 2_000 } else { 61_000 });
         let (outcomes, first_refusal) = (Outcomes { succeeded: 0, failed: 5 }, Some(sim.now));
-        sim.strain(Degradation::Connected { outcomes, first_refusal, port, has_listener, error: String::new() });
+        sim.strain(Degradation::Connected {
+            outcomes,
+            first_refusal,
+            port,
+            has_listener,
+            is_handler: false,
+            error: String::new(),
+        });
         assert_eq!(sim.told(CONDITION).is_some_and(|it| it.starts_with("True ConnectionsFailing")), expected);
+    }
+}
+
+#[test]
+fn a_port_that_the_pod_does_not_offer_gets_an_event_unless_it_starts_or_stops() {
+    for (is_handler, script, expected) in [
+        (true, "2 refuse", 1),
+        (true, "2 refuse 5 refuse", 1),
+        (true, "2 refuse 60 refuse", 2),
+        (false, "2 refuse 50 refuse", 0),
+        (false, "61 refuse", 1),
+        (false, "61 crash 20 refuse", 0),
+        (true, "61 delete refuse", 0),
+    ] {
+        let mut sim = Sim::new(pod(json!({})));
+        sim.apply();
+        for step in script.split(' ') {
+            match step {
+                "crash" => sim.exit("c", 0, 137),
+                "delete" => sim.delete(30),
+                "refuse" => sim.strain(Degradation::Connected {
+                    outcomes: Outcomes { succeeded: 0, failed: 5 },
+                    first_refusal: Some(sim.now),
+                    port: 81,
+                    has_listener: false,
+                    is_handler,
+                    error: String::new(),
+                }),
+                seconds => sim.pass(seconds.parse::<u64>().unwrap() * 1000),
+            }
+        }
+        assert_eq!(sim.events.iter().filter(|event| event.contains("PortNotServed")).count(), expected, "{script}");
+        assert_eq!(sim.told(CONDITION), None, "{script}");
     }
 }
 
@@ -382,6 +422,7 @@ fn after(mut sim: Sim, work: Work, script: &str) -> Sim {
                     first_refusal: first,
                     port: 80,
                     has_listener: false,
+                    is_handler: false,
                     error: String::new(),
                 });
             }
