@@ -8,6 +8,7 @@
 //! * [`pull`]: why an image cannot be pulled.
 //! * [`restore`]: what a restored cluster has yet to confirm or to get back.
 //! * [`start`]: how long a Pod may take to become ready.
+//! * [`start_reason`]: why a container cannot start.
 //! * [`stuck`]: whether a program that computes without calling the host is stuck.
 //!
 //! Invariants: no clock or I/O. A node reports a verdict when it changes, never the counts behind it.
@@ -19,6 +20,7 @@ pub mod damage;
 pub mod pull;
 pub mod restore;
 pub mod start;
+pub mod start_reason;
 pub mod stuck;
 pub mod work;
 

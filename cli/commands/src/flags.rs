@@ -4,6 +4,8 @@
 pub(crate) mod access;
 #[cfg(feature = "control")]
 pub(crate) mod acme;
+#[cfg(feature = "compiler")]
+pub(crate) mod compile;
 mod ingress;
 pub(crate) mod node;
 mod node_logs;

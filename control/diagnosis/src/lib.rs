@@ -9,6 +9,6 @@ pub mod fleet;
 mod gather;
 
 pub use dhow_diagnosis_core::{
-    Problem, Ref, Report, Severity, Verdict, container_failure, control_problems, creation_failure,
+    Problem, Ref, Report, Severity, StartReason, Verdict, container_failure, control_problems, creation_failure,
 };
 pub use gather::{CONTROL_STATUS, examine, examine_with};

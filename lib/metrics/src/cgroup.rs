@@ -13,6 +13,23 @@ pub struct Memory {
     pub available: u64,
 }
 
+impl Memory {
+    /// Reads the memory of the whole machine from the content of `/proc/meminfo`.
+    pub fn of_machine(meminfo: &str) -> Option<Self> {
+        let bytes = |name: &str| {
+            let kib = meminfo.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok());
+            kib.map(|kib: u64| kib << 10)
+        };
+        Some(Self { limit: bytes("MemTotal:")?, available: bytes("MemAvailable:")? })
+    }
+
+    /// Returns what a process has that is subject to both.
+    #[must_use]
+    pub fn min(self, other: Self) -> Self {
+        Self { limit: self.limit.min(other.limit), available: self.available.min(other.available) }
+    }
+}
+
 /// The group with the smallest CPU quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Cpu {
@@ -57,9 +74,7 @@ impl Groups {
             (self.root.join("memory").join(path), ["memory.limit_in_bytes", "memory.usage_in_bytes", "total_"])
         });
         let v2 = self.paths("").map(|path| (self.root.join(path), ["memory.max", "memory.current", ""]));
-        v1.chain(v2)
-            .filter_map(of)
-            .reduce(|a, b| Memory { limit: a.limit.min(b.limit), available: a.available.min(b.available) })
+        v1.chain(v2).filter_map(of).reduce(Memory::min)
     }
 
     /// Returns `None` if no group has a quota.
@@ -104,9 +119,8 @@ impl Groups {
 /// The bytes of the machine's memory, or the limit of this process's groups if that is less.
 pub fn memory_capacity() -> u64 {
     let info = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let kib = info.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok());
-    let limit = Groups::of_this_process().memory().map(|memory| memory.limit);
-    kib.map(|kib: u64| kib << 10).into_iter().chain(limit).min().unwrap_or(UNLIMITED)
+    let both = Memory::of_machine(&info).into_iter().chain(Groups::of_this_process().memory());
+    both.reduce(Memory::min).map_or(UNLIMITED, |memory| memory.limit)
 }
 
 fn read(dir: &Path, name: &str) -> Option<String> {

@@ -17,6 +17,7 @@ use dhow_agent::{ContainerRef, In, PullFault, PulledImage, StartFault};
 use dhow_client::Client;
 use dhow_engine::{CompileStage, Engine, LoadError, LoadOptions, Program};
 use dhow_health::pull::PullReason;
+use dhow_health::start_reason::StartReason;
 use dhow_image::{Defaults, Image, Keyring, PullError, PullPlan, Registries, Sources, Store};
 use dhow_runtime_contract::{ContainerSpec, PullPolicy};
 use dhow_tasks::Shares;
@@ -331,6 +332,11 @@ fn not_loaded(image: &Image, err: LoadError) -> StartFault {
     let why = format!("{which}{}", Chain(&err));
     match err {
         LoadError::Io { .. } => StartFault::Run(why),
+        LoadError::TooCostly { .. } => StartFault::Create(StartReason::CompilerLimit.attach(&why)),
+        LoadError::TimedOut { .. } | LoadError::Failed { .. } => {
+            StartFault::Create(StartReason::CompilerStarved.attach(&why))
+        }
+        LoadError::UnknownImport { .. } => StartFault::Create(StartReason::MissingImport.attach(&why)),
         _ => StartFault::Create(why),
     }
 }

@@ -20,6 +20,7 @@ mod first_format;
 mod go;
 pub(crate) mod inspect;
 mod interfaces;
+pub(crate) mod limits;
 pub(crate) mod linkers;
 pub(crate) mod loader;
 mod module;
@@ -30,6 +31,7 @@ pub(crate) mod progress;
 mod queue;
 pub(crate) mod refusals;
 pub(crate) mod remote_compiler;
+pub(crate) mod resident;
 pub(crate) mod target;
 #[cfg(feature = "compiler")]
 pub(crate) mod translate;

@@ -47,14 +47,16 @@ pub use compile::bundle::PARTS_MAX;
 pub use compile::cache::CodeFile;
 pub use compile::features::check;
 pub use compile::inspect::{Description, describe};
+pub use compile::limits::CompileLimits;
 pub use compile::loader::LoadOptions;
 pub use compile::loader::prepare::{CodeNeeds, PrepareError};
 pub use compile::pod::{PodComponent, PodProgram, link_in_pod};
-pub use compile::process::{CompileLimits, Compiler, WASM_BYTES_MAX, Worker};
+pub use compile::process::{Compiler, WASM_BYTES_MAX, Worker};
 pub use compile::program::{LoadError, Program, explain_imports};
 pub use compile::progress::CompileStage;
 pub use compile::refusals::Refusals;
 pub use compile::remote_compiler::{CodeRequest, CompiledCode, NotCompiled, RemoteCompiler};
+pub use compile::resident::compilers_memory_bytes;
 pub use compile::target::{Code, CodeSettings, Target};
 #[cfg(feature = "compiler")]
 pub use compile::translate::{abandon_compile, compile_worker};

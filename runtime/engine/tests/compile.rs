@@ -207,6 +207,10 @@ async fn a_program_that_is_too_costly_ends_its_child_only() {
             CompileLimits { memory_bytes: 64 << 20, ..generous },
             "the module needs more than 64 MiB of memory to compile",
         ),
+        (
+            CompileLimits { memory_bytes_max: 24 << 20, ..generous },
+            "the module needs more than the compiler's 24 MiB of memory (about 63 MiB) to compile",
+        ),
         (CompileLimits { cpu_s: 1, ..generous }, "the module needs more than 1 s of CPU time to compile"),
         (CompileLimits { wall_s: 0, ..generous }, "the node is too busy to compile the program"),
     ] {

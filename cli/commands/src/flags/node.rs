@@ -1,13 +1,13 @@
 //! The options of a node, for `dhow agent` and `dhow up`.
 
+#[cfg(feature = "compiler")]
+use super::compile::CompileArgs;
 use super::ingress::IngressArgs;
 use super::node_logs::NodeLogArgs;
-#[cfg(feature = "compiler")]
-use crate::verbs::serve::compile_worker;
 use anyhow::Context as _;
 use dhow_engine::Code;
 use dhow_image::Registries;
-use dhow_node::{Compile, Config, KeepSecrets, Node, StartOptions, Thresholds};
+use dhow_node::{Config, KeepSecrets, Node, StartOptions, Thresholds};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -153,6 +153,15 @@ impl NodeArgs {
         Ok(())
     }
 
+    /// Returns where the node's programs are compiled.
+    #[cfg(feature = "compiler")]
+    pub(crate) fn compile(&self, limits: &CompileArgs) -> dhow_node::Compile {
+        match self.compile {
+            CompileWhere::Here => dhow_node::Compile::Here(limits.compiler()),
+            CompileWhere::ControlNode => dhow_node::Compile::ControlNode,
+        }
+    }
+
     pub(crate) async fn start(&self, mut config: Config, options: StartOptions) -> anyhow::Result<Node> {
         let ports = [(80, self.ingress_http_port), (443, self.ingress_https_port)];
         config.ingress_ports = ports.into_iter().filter_map(|(port, chosen)| Some((port, chosen?))).collect();
@@ -163,11 +172,6 @@ impl NodeArgs {
         config.eviction = self.eviction_hard.clone().unwrap_or_default();
         config.labels = self.node_labels.iter().cloned().collect();
         config.code = if self.pulley { Code::Pulley } else { Code::Native };
-        config.compile = Compile::ControlNode;
-        #[cfg(feature = "compiler")]
-        if matches!(self.compile, CompileWhere::Here) {
-            config.compile = Compile::Here(compile_worker::compiler());
-        }
         if let Some(path) = &self.registry_config {
             config.registries = Registries::load(path)?;
         }

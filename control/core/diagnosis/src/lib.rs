@@ -25,6 +25,7 @@ mod text;
 #[cfg(test)]
 mod tests;
 
+pub use dhow_health::start_reason::StartReason;
 pub use kinds::{KINDS, Kind};
 pub use page::Page;
 pub use report::{Output, Problem, Ref, Report, Severity, Tally, Totals, Unchecked, Verdict, View};

@@ -178,3 +178,22 @@ fn a_rollout_stops_only_for_a_container_that_fails_now() {
         assert_eq!(container_failure(&pod).map(|problem| problem.code), expected, "{pod}");
     }
 }
+
+#[test]
+fn the_advice_for_a_failed_start_follows_its_reason() {
+    for (message, advice) in [
+        ("it imports `memory` (MissingImport); container `b` has no image", "that the program imports"),
+        ("it is large (CompilerLimit)", "`--compile-memory`"),
+        ("it was killed (CompilerStarved)", "tries again"),
+        ("the node has no memory mappings left", "`dhow inspect`"),
+        // Agents up to 0.6 have no tags.
+        ("the module needs more than 2048 MiB of memory to compile", "`--compile-memory`"),
+        ("the program has imports that no node provides: `env.memory`", "that the program imports"),
+        ("listening on port 8080: address in use", "its own port"),
+    ] {
+        let state = json!({"waiting": {"reason": "CreateContainerError", "message": message}});
+        let pod = json!({"status": {"containerStatuses": [{"name": "c", "state": state}]}});
+        let problem = container_failure(&pod).unwrap();
+        assert!(problem.next.contains(advice) && !problem.cause.contains('('), "{problem:?}");
+    }
+}

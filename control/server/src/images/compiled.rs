@@ -38,8 +38,9 @@ use tracing::{debug, info, warn};
 const PROGRAM_BYTES_MAX: u64 = 256 << 20;
 /// The disk space of uploaded programs until they are compiled, which nodes share.
 const UPLOADS_MIB_MAX: usize = 4 * (PROGRAM_BYTES_MAX >> 20) as usize;
-/// The timeout of an upload.
+/// The timeout of an upload, and the time that each MiB that has arrived adds to it: a link of 1 Mbit/s suffices.
 const UPLOAD_MAX: Duration = Duration::from_secs(120);
+const UPLOAD_PER_MIB: Duration = Duration::from_secs(10);
 /// The size from which a program is compiled in the lane of large ones, so that it does not hold up small ones.
 const LARGE_BYTES: u64 = 2 << 20;
 /// Programs that wait to be compiled. Each lane compiles one at a time, for it uses all cores and hundreds of MiB;
@@ -390,30 +391,28 @@ async fn receive(
 ) -> Result<Upload, ApiError> {
     let mut upload =
         Upload { file: NewFile::create(path, Access::Private).map_err(failed)?, bytes: 0, shares: Vec::new() };
-    let receiving = async {
-        let mut hash = Sha256::new();
-        while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| ApiError::bad_request(format!("the program upload failed: {error}")))?;
-            let Ok(data) = frame.into_data() else { continue };
-            upload.bytes += data.len() as u64;
-            if upload.bytes > PROGRAM_BYTES_MAX {
-                let message = format!("the program exceeds the limit of {PROGRAM_BYTES_MAX} bytes");
-                return Err(ApiError::new(413, Reason::RequestEntityTooLarge, message));
-            }
-            while (upload.shares.len() as u64) << 20 < upload.bytes {
-                let refusal = || ApiError::unavailable(pool.refusal(user.tenant(), "MiB of uploaded programs"));
-                upload.shares.push(pool.take(user.tenant()).ok_or_else(refusal)?);
-            }
-            hash.update(&data);
-            // To the page cache, in pieces of a frame's size.
-            upload.file.write_all(&data).map_err(failed)?;
+    let began = tokio::time::Instant::now();
+    let mut hash = Sha256::new();
+    loop {
+        let deadline = began + UPLOAD_MAX + UPLOAD_PER_MIB * (upload.bytes >> 20) as u32;
+        let frame = tokio::time::timeout_at(deadline, body.frame()).await;
+        let Some(frame) = frame.map_err(|_| ApiError::timeout("the program upload timed out", 1))? else { break };
+        let frame = frame.map_err(|error| ApiError::bad_request(format!("the program upload failed: {error}")))?;
+        let Ok(data) = frame.into_data() else { continue };
+        upload.bytes += data.len() as u64;
+        if upload.bytes > PROGRAM_BYTES_MAX {
+            let message = format!("the program exceeds the limit of {PROGRAM_BYTES_MAX} bytes");
+            return Err(ApiError::new(413, Reason::RequestEntityTooLarge, message));
         }
-        Ok(in_hex(hash))
-    };
-    let Ok(received) = tokio::time::timeout(UPLOAD_MAX, receiving).await else {
-        return Err(ApiError::timeout("the program upload timed out", 1));
-    };
-    let digest = received?;
+        while (upload.shares.len() as u64) << 20 < upload.bytes {
+            let refusal = || ApiError::unavailable(pool.refusal(user.tenant(), "MiB of uploaded programs"));
+            upload.shares.push(pool.take(user.tenant()).ok_or_else(refusal)?);
+        }
+        hash.update(&data);
+        // To the page cache, in pieces of a frame's size.
+        upload.file.write_all(&data).map_err(failed)?;
+    }
+    let digest = in_hex(hash);
     if digest != wanted.program {
         return Err(ApiError::bad_request(format!(
             "the program's digest is `{digest}`, expected `{}`",

@@ -74,7 +74,7 @@ pub(crate) async fn run(monitor: Arc<Monitor>, last_known: Arc<LastKnown>, answe
     let mut volume_health = VolumeHealth::default();
     monitor.logs.retained.set_disk_pressure(monitor.pressure.borrow().disk);
     let own = resident_bytes();
-    bound_guests(&monitor, own, host::memory());
+    bound_guests(&monitor, own, memory_for_pods());
     while stop.or(tokio::time::sleep(EVERY)).await.is_some() {
         let is_timed_walk = round.is_multiple_of(WALK_ALL_ROUNDS);
         round = round.wrapping_add(1);
@@ -134,6 +134,12 @@ fn name_of(monitor: &Monitor, uid: &Uid) -> Option<String> {
     Some(format!("{}/{}", meta.namespace.as_deref()?, meta.name.as_deref()?))
 }
 
+/// Counts the memory of compilers as available, because they give it up before a Pod has to.
+fn memory_for_pods() -> Option<Availability> {
+    let Availability { available, capacity } = host::memory()?;
+    Some(Availability { available: (available + dhow_engine::compilers_memory_bytes()).min(capacity), capacity })
+}
+
 /// Lets the guests hold together what other programs leave of the memory, so that a growth that is faster than these rounds
 /// ends its container and not the agent. `own` is what the agent had got before there were guests: of what these hold, they
 /// may have touched little yet.
@@ -186,7 +192,7 @@ fn observe_host(layout: &Layout) -> Observation {
     let disk = host::file_system(layout.root());
     // A file system that makes inodes as they are needed says that it has none.
     let inodes = disk.map(|found| found.inodes).filter(|inodes| inodes.capacity > 0);
-    Observation { memory: host::memory(), disk: disk.map(|found| found.bytes), inodes, ..Observation::default() }
+    Observation { memory: memory_for_pods(), disk: disk.map(|found| found.bytes), inodes, ..Observation::default() }
 }
 
 /// What a pod uses; `sizes` are those of the node's volumes.

@@ -208,6 +208,7 @@ impl Loader {
         if let Compiler::Nowhere = self.cache.compiler() {
             return Err(LoadError::NoCompiler);
         }
+        self.blocking(source, |cache, source| cache.compiler().admit(&source.wasm)).await?;
         let file = tokio::fs::metadata(&source.wasm).await;
         let size = Size::of(file.map_err(|error| LoadError::Io { path: source.wasm.clone(), source: error })?.len());
         let _turn = tokio::select! {

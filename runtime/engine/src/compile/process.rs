@@ -2,11 +2,12 @@
 //!
 //! The binary re-executes itself with a hidden subcommand (`translate`). The child reads the program from standard
 //! input and writes to a cache file on standard output; it needs no other files, sockets or secrets. It confines itself
-//! and limits its memory and time before reading any input, runs at the lowest priority, and exits with its parent. It reports its
+//! and limits its time and mapped memory before reading any input, runs at the lowest priority, and exits with its parent. It reports its
 //! result as one line of JSON on standard error. An embedder without that subcommand compiles in-process.
+//!
+//! The parent watches the child's resident memory, which no limit of the system bounds.
 
 use std::ffi::OsString;
-use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::process::ExitStatusExt;
@@ -20,19 +21,21 @@ use std::time::{Duration, Instant};
 use dhow_files::{Access, NewFile};
 use serde::{Deserialize, Serialize};
 
+use crate::compile::limits::Budget;
+pub(crate) use crate::compile::limits::CompileLimits;
 use crate::compile::linkers::EngineFamily;
 use crate::compile::program::LoadError;
 use crate::compile::queue::CompileJob;
 use crate::compile::remote_compiler::RemoteCompiler;
+use crate::compile::resident::Resident;
 use crate::compile::target::{CodeSettings, Target};
 
-/// The largest program that is read: a guard against filling memory, far above the biggest seen (a JavaScript engine
-/// with its program, 13 MiB).
+/// The largest program that is read: more than twice a Kubernetes controller in Go. Compiling it takes about 5 GiB.
 pub const WASM_BYTES_MAX: u64 = 256 << 20;
 /// How long the parent waits beyond the child's own time: then the child hangs, and is killed.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How often the parent checks whether the compile has been canceled.
-const CANCELLATION_CHECK: Duration = Duration::from_millis(20);
+/// How often the parent checks the child's memory, and whether the compile has been canceled.
+const CHECK_EVERY: Duration = Duration::from_millis(20);
 /// What a child may say; the rest is thrown away.
 const WORDS_BYTES_MAX: u64 = 256 << 10;
 /// Prefix of the line on standard error that carries the child's report.
@@ -41,6 +44,8 @@ pub(crate) const REPORT_PREFIX: &str = "dhow-compile-worker: ";
 pub(crate) const UNCONFINED_PREFIX: &str = "dhow-compile-worker is not confined: ";
 /// The child's exit code when its time is over.
 pub(crate) const CODE_TIME: i32 = 75;
+/// The child's exit code when the node has too little free memory.
+pub(crate) const CODE_LOW_MEMORY: i32 = 76;
 
 /// Where programs are compiled.
 #[derive(Clone, Debug, Default)]
@@ -69,23 +74,6 @@ pub struct Worker {
     pub limits: CompileLimits,
 }
 
-/// What compiling one program may use.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct CompileLimits {
-    pub memory_bytes: u64,
-    /// Seconds of processor time.
-    pub cpu_s: u64,
-    /// Seconds.
-    pub wall_s: u64,
-}
-
-impl Default for CompileLimits {
-    /// 12 MiB, the biggest seen, take 370 MB and 13 s: four times as much, and time for a slow machine.
-    fn default() -> Self {
-        Self { memory_bytes: 2 << 30, cpu_s: 300, wall_s: 300 }
-    }
-}
-
 impl Worker {
     /// This very binary, also when its file was replaced meanwhile, with a verb that calls `compile_worker`.
     pub fn this_binary(verb: &str) -> Self {
@@ -94,23 +82,13 @@ impl Worker {
     }
 }
 
-impl fmt::Display for CompileLimits {
-    /// As the child's arguments.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{},{},{}", self.memory_bytes, self.cpu_s, self.wall_s)
-    }
-}
-
-impl std::str::FromStr for CompileLimits {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let numbers: Result<Vec<u64>, _> = text.split(',').map(str::parse).collect();
-        match numbers.as_deref() {
-            Ok(&[memory_bytes, cpu_s, wall_s]) => Ok(Self { memory_bytes, cpu_s, wall_s }),
-            _ => Err(format!("`{text}` is not of the form BYTES,SECONDS,SECONDS")),
-        }
-    }
+/// How a child has ended.
+struct ChildEnd {
+    status: ExitStatus,
+    /// Its standard error.
+    words: String,
+    cpu_time: Duration,
+    peak_bytes: u64,
 }
 
 /// The result that the compiler process reports.
@@ -127,11 +105,19 @@ pub(crate) enum CompileReport {
 }
 
 impl Compiler {
+    /// Refuses a program that is far too large for the compiler's memory, without reading it.
+    pub(crate) fn admit(&self, wasm: &Path) -> Result<(), LoadError> {
+        let Self::Worker(worker) = self else { return Ok(()) };
+        let budget = File::open(wasm).and_then(|file| Budget::of(&file, worker.limits)).map_err(failed(wasm))?;
+        if budget.is_hopeless() { Err(too_large(budget)) } else { Ok(()) }
+    }
+
     /// Makes the code of a program for another node, which has asked for such settings, and puts it into the file `to`,
     /// whole. Gives its kind. Blocks for seconds.
     pub fn compile_for(&self, settings: &CodeSettings, wasm: &Path, to: &Path) -> Result<String, LoadError> {
         let target = settings.target();
         let target = target.map_err(|why| LoadError::OtherSettings { settings: settings.to_string(), why })?;
+        self.admit(wasm)?;
         self.compile(wasm, to, &target, &CompileJob::default()).map(|family| family.suffix().to_owned())
     }
 
@@ -186,9 +172,10 @@ impl Worker {
     }
 
     fn run(&self, from: File, to: File, target: &str, job: &CompileJob) -> io::Result<Result<EngineFamily, LoadError>> {
+        let budget = Budget::of(&from, self.limits)?;
         let mut child = Command::new(&self.program)
             .args(&self.args)
-            .arg(self.limits.to_string())
+            .arg(budget.limits.for_child().to_string())
             .arg(target)
             .env_clear()
             // Else our allocator takes a GiB before it is asked for anything, which counts against the limit.
@@ -200,15 +187,16 @@ impl Worker {
             .stdout(to)
             .stderr(Stdio::piped())
             .spawn()?;
-        let ended = self.attend(&mut child, job);
+        let ended = attend(&mut child, budget.limits, job);
         // Whatever went wrong, no child is left behind.
         if ended.is_err() {
             child.kill().ok();
             child.wait().ok();
         }
-        let (status, words, cpu_time) = ended?;
-        job.add_cpu_time(cpu_time);
-        if let Some(why) = words.lines().find_map(|line| line.strip_prefix(UNCONFINED_PREFIX)) {
+        let end = ended?;
+        job.add_cpu_time(end.cpu_time);
+        tracing::debug!(target, cpu_s = end.cpu_time.as_secs(), peak_mib = end.peak_bytes >> 20, "the compiler ended");
+        if let Some(why) = end.words.lines().find_map(|line| line.strip_prefix(UNCONFINED_PREFIX)) {
             static WARNED: Once = Once::new();
             WARNED.call_once(|| {
                 tracing::warn!(
@@ -217,76 +205,94 @@ impl Worker {
                 );
             });
         }
-        Ok(self.judge(status, &words, cpu_time))
+        Ok(judge(&end, budget))
     }
+}
 
-    /// Waits for a child, and kills it when it hangs. Returns its output and its processor time.
-    fn attend(&self, child: &mut Child, job: &CompileJob) -> io::Result<(ExitStatus, String, Duration)> {
-        let mut said = child.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        #[expect(clippy::disallowed_methods, reason = "it carries one message")]
-        let (sender, words) = mpsc::channel();
-        thread::Builder::new().name("compile-words".to_owned()).spawn(move || {
-            let mut text = Vec::new();
-            let read = (&mut said).take(WORDS_BYTES_MAX).read_to_end(&mut text);
-            let rest = io::copy(&mut said, &mut io::sink());
-            // A child whose words cannot be read is judged by its end.
-            if let Err(error) = read.and(rest) {
-                tracing::debug!(%error, "reading the compiler's output failed");
+/// Waits for a child, and kills it when it hangs or takes too much memory.
+fn attend(child: &mut Child, limits: CompileLimits, job: &CompileJob) -> io::Result<ChildEnd> {
+    let mut said = child.stderr.take().ok_or(io::ErrorKind::BrokenPipe)?;
+    #[expect(clippy::disallowed_methods, reason = "it carries one message")]
+    let (sender, words) = mpsc::channel();
+    thread::Builder::new().name("compile-words".to_owned()).spawn(move || {
+        let mut text = Vec::new();
+        let read = (&mut said).take(WORDS_BYTES_MAX).read_to_end(&mut text);
+        let rest = io::copy(&mut said, &mut io::sink());
+        // A child whose words cannot be read is judged by its end.
+        if let Err(error) = read.and(rest) {
+            tracing::debug!(%error, "reading the compiler's output failed");
+        }
+        sender.send(String::from_utf8_lossy(&text).into_owned()).ok();
+    })?;
+    let began = Instant::now();
+    let max = Duration::from_secs(limits.wall_s).saturating_add(PATIENCE);
+    let mut resident = Resident::default();
+    let words = loop {
+        match words.recv_timeout(CHECK_EVERY) {
+            Ok(text) => break Some(text),
+            Err(RecvTimeoutError::Disconnected) => break Some(String::new()),
+            Err(RecvTimeoutError::Timeout) if job.is_canceled() => {
+                return Err(io::ErrorKind::Interrupted.into());
             }
-            sender.send(String::from_utf8_lossy(&text).into_owned()).ok();
-        })?;
-        let (began, max) = (Instant::now(), Duration::from_secs(self.limits.wall_s) + PATIENCE);
-        let text = loop {
-            match words.recv_timeout(CANCELLATION_CHECK) {
-                Ok(text) => break text,
-                Err(RecvTimeoutError::Disconnected) => break String::new(),
-                Err(RecvTimeoutError::Timeout) if job.is_canceled() => {
-                    return Err(io::ErrorKind::Interrupted.into());
-                }
-                Err(RecvTimeoutError::Timeout) if began.elapsed() >= max => {
-                    let cpu_time = cpu_time(child);
-                    child.kill()?;
-                    child.wait()?;
-                    return Ok((ExitStatus::from_raw(CODE_TIME << 8), String::new(), cpu_time));
-                }
-                Err(RecvTimeoutError::Timeout) => {}
-            }
-        };
-        let cpu_time = cpu_time(child);
-        Ok((child.wait()?, text, cpu_time))
+            Err(RecvTimeoutError::Timeout) => resident.measure(child),
+        }
+        if resident.peak_bytes > limits.memory_bytes || began.elapsed() >= max {
+            child.kill()?;
+            break None;
+        }
+    };
+    let cpu_time = cpu_time(child);
+    let status = child.wait()?;
+    let status = if words.is_some() { status } else { ExitStatus::from_raw(CODE_TIME << 8) };
+    Ok(ChildEnd { status, words: words.unwrap_or_default(), cpu_time, peak_bytes: resident.peak_bytes })
+}
+
+fn judge(end: &ChildEnd, budget: Budget) -> Result<EngineFamily, LoadError> {
+    let ChildEnd { status, words, cpu_time, peak_bytes } = end;
+    let CompileLimits { memory_bytes, cpu_s, wall_s, .. } = budget.limits;
+    if *peak_bytes > memory_bytes {
+        return Err(too_large(budget));
     }
-
-    fn judge(&self, status: ExitStatus, words: &str, cpu_time: Duration) -> Result<EngineFamily, LoadError> {
-        let CompileLimits { memory_bytes, cpu_s, wall_s } = self.limits;
-        let answer = words.lines().rev().find_map(|line| line.strip_prefix(REPORT_PREFIX));
-        let answer = answer.and_then(|text| serde_json::from_str(text).ok());
-        let memory = format!("{} MiB of memory", memory_bytes >> 20);
-        let costly = |needs: String| Err(LoadError::TooCostly { needs });
-        match (answer, status.code(), status.signal()) {
-            (Some(CompileReport::Done(suffix)), Some(0), _) => EngineFamily::of_suffix(&suffix).ok_or_else(|| {
-                LoadError::Compile { detail: format!("the compiler produced unknown output `{suffix}`") }
-            }),
-            (Some(CompileReport::NotWasm(detail)), ..) => Err(LoadError::NotWasm { detail }),
-            (Some(CompileReport::UnknownImport(names)), ..) => Err(LoadError::UnknownImport { names }),
-            (Some(CompileReport::NoEntryPoint), ..) => Err(LoadError::NoEntryPoint),
-            (Some(CompileReport::Compile(detail)), ..) if out_of_memory(&detail) => costly(memory),
-            (Some(CompileReport::Compile(detail)), ..) => Err(LoadError::Compile { detail }),
-            (Some(CompileReport::Failed(why)), ..) => Err(LoadError::Failed { why }),
-            // On one thread, the clock runs out just before the processor time does.
-            (_, Some(CODE_TIME), _) if cpu_time.as_secs() >= cpu_s - cpu_s / 10 => costly(format!("{wall_s} s")),
-            (_, Some(CODE_TIME), _) => Err(LoadError::TimedOut { wall_s, cpu_s: cpu_time.as_secs() }),
-            (_, _, Some(libc::SIGXCPU)) => costly(format!("{cpu_s} s of CPU time")),
-            _ if out_of_memory(words) => costly(memory),
-            (_, _, Some(libc::SIGKILL)) => {
-                let why = "the compiler was killed; the node may be low on memory".to_owned();
-                Err(LoadError::Failed { why })
-            }
-            _ => {
-                tracing::warn!(%status, words = last_line(words), "the compiler crashed");
-                Err(LoadError::Compile { detail: format!("the compiler crashed: {status}") })
-            }
+    let answer = words.lines().rev().find_map(|line| line.strip_prefix(REPORT_PREFIX));
+    let answer = answer.and_then(|text| serde_json::from_str(text).ok());
+    let costly = |needs: String| Err(LoadError::TooCostly { needs });
+    match (answer, status.code(), status.signal()) {
+        (Some(CompileReport::Done(suffix)), Some(0), _) => EngineFamily::of_suffix(&suffix)
+            .ok_or_else(|| LoadError::Compile { detail: format!("the compiler produced unknown output `{suffix}`") }),
+        (Some(CompileReport::NotWasm(detail)), ..) => Err(LoadError::NotWasm { detail }),
+        (Some(CompileReport::UnknownImport(names)), ..) => Err(LoadError::UnknownImport { names }),
+        (Some(CompileReport::NoEntryPoint), ..) => Err(LoadError::NoEntryPoint),
+        (Some(CompileReport::Compile(detail)), ..) if out_of_memory(&detail) => Err(too_large(budget)),
+        (Some(CompileReport::Compile(detail)), ..) => Err(LoadError::Compile { detail }),
+        (_, Some(CODE_LOW_MEMORY), _) if budget.estimate_bytes > memory_bytes => Err(too_large(budget)),
+        (Some(CompileReport::Failed(why)), Some(CODE_LOW_MEMORY), _) => {
+            let needs_mib = budget.estimate_bytes.max(*peak_bytes) >> 20;
+            Err(LoadError::Failed { why: format!("that takes about {needs_mib} MiB of memory, but {why}") })
+        }
+        (Some(CompileReport::Failed(why)), ..) => Err(LoadError::Failed { why }),
+        // On one thread, the clock runs out just before the processor time does.
+        (_, Some(CODE_TIME), _) if cpu_time.as_secs() >= cpu_s - cpu_s / 10 => costly(format!("{wall_s} s")),
+        (_, Some(CODE_TIME), _) => Err(LoadError::TimedOut { wall_s, cpu_s: cpu_time.as_secs() }),
+        (_, _, Some(libc::SIGXCPU)) => costly(format!("{cpu_s} s of CPU time")),
+        _ if out_of_memory(words) => Err(too_large(budget)),
+        (_, _, Some(libc::SIGKILL)) => {
+            let why = "the compiler was killed; the node may be low on memory".to_owned();
+            Err(LoadError::Failed { why })
+        }
+        _ => {
+            tracing::warn!(%status, words = last_line(words), "the compiler crashed");
+            Err(LoadError::Compile { detail: format!("the compiler crashed: {status}") })
         }
     }
+}
+
+fn too_large(budget: Budget) -> LoadError {
+    let limit_mib = budget.limits.memory_bytes >> 20;
+    let needs = match budget.estimate_bytes >> 20 {
+        mib if mib > limit_mib => format!("the compiler's {limit_mib} MiB of memory (about {mib} MiB)"),
+        _ => format!("{limit_mib} MiB of memory"),
+    };
+    LoadError::TooCostly { needs }
 }
 
 /// The processor time of a child that has not been waited for; zero without `/proc`.
@@ -332,12 +338,16 @@ mod tests {
     use super::*;
 
     fn judged(raw: i32, words: &str, cpu_s: u64) -> String {
-        let worker = Worker {
-            program: PathBuf::new(),
-            args: Vec::new(),
-            limits: CompileLimits { memory_bytes: 64 << 20, cpu_s: 3, wall_s: 9 },
-        };
-        match worker.judge(ExitStatus::from_raw(raw), words, Duration::from_secs(cpu_s)) {
+        let status = ExitStatus::from_raw(raw);
+        judged_with(
+            &ChildEnd { status, words: words.to_owned(), cpu_time: Duration::from_secs(cpu_s), peak_bytes: 0 },
+            40,
+        )
+    }
+
+    fn judged_with(end: &ChildEnd, estimate_mib: u64) -> String {
+        let limits = CompileLimits { memory_bytes: 64 << 20, cpu_s: 3, wall_s: 9, ..CompileLimits::default() };
+        match judge(end, Budget { limits, estimate_bytes: estimate_mib << 20 }) {
             Ok(family) => family.suffix().to_owned(),
             Err(error) => error.to_string(),
         }
@@ -378,11 +388,18 @@ mod tests {
     }
 
     #[test]
-    fn limits_are_an_argument() {
-        let limits = CompileLimits::default();
-        assert_eq!(limits.to_string().parse(), Ok(limits));
-        for text in ["", "1,2", "1,2,3,4", "1,2,x", "-1,2,3"] {
-            assert!(text.parse::<CompileLimits>().is_err(), "{text}");
+    fn a_lack_of_memory_is_reported_with_both_numbers() {
+        let words = format!("{REPORT_PREFIX}{}", serde_json::json!({"Failed": "little is free"}));
+        for (code, peak_mib, estimate_mib, expected) in [
+            (CODE_TIME, 65, 40, "more than 64 MiB of memory to compile"),
+            (CODE_TIME, 65, 90, "more than the compiler's 64 MiB of memory (about 90 MiB) to compile"),
+            (CODE_LOW_MEMORY, 50, 90, "more than the compiler's 64 MiB of memory (about 90 MiB) to compile"),
+            (CODE_LOW_MEMORY, 20, 40, "that takes about 40 MiB of memory, but little is free"),
+        ] {
+            let status = ExitStatus::from_raw(code << 8);
+            let end = ChildEnd { status, words: words.clone(), cpu_time: Duration::ZERO, peak_bytes: peak_mib << 20 };
+            let said = judged_with(&end, estimate_mib);
+            assert!(said.ends_with(expected), "{said}");
         }
     }
 }

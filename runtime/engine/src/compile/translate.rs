@@ -11,8 +11,9 @@ use rustix::process::{Resource, Rlimit, getpriority_process, getrlimit, setprior
 use wasmparser::WasmFeatures;
 
 use crate::compile::features::{refuse_shared_memory, used_of};
+use crate::compile::limits::CompileLimits;
 use crate::compile::linkers::{EngineFamily, OF_WASI_0_3_1, WIDE_ARITHMETIC, settings};
-use crate::compile::process::{CODE_TIME, CompileLimits, CompileReport, REPORT_PREFIX, UNCONFINED_PREFIX, read};
+use crate::compile::process::{CODE_LOW_MEMORY, CODE_TIME, CompileReport, REPORT_PREFIX, UNCONFINED_PREFIX, read};
 use crate::compile::program::{self, LoadError};
 use crate::compile::target::{Processor, Target};
 use crate::compile::{adapt, bundle, candidates, compose, confine, first_format};
@@ -71,9 +72,10 @@ pub fn compile_worker(limits: CompileLimits, target: &Target) -> u8 {
     report(&answer)
 }
 
-/// Ends a compiler process from any thread, with a failure that the node retries.
+/// Ends a compiler process from any thread, because the node is short of memory.
 pub fn abandon_compile(why: String) -> ! {
-    std::process::exit(report(&CompileReport::Failed(why)).into())
+    report(&CompileReport::Failed(why));
+    std::process::exit(CODE_LOW_MEMORY)
 }
 
 /// Sends the result to the parent, and returns the exit code.
@@ -112,10 +114,10 @@ fn standard_files() -> io::Result<(File, File)> {
     Ok((from.into(), to.into()))
 }
 
-/// Bounds this process: memory that it writes to, processor time, time, and its parent's life.
+/// Bounds this process: writable memory, processor time, time, and its parent's life.
 fn bound(limits: CompileLimits) -> io::Result<()> {
-    let CompileLimits { memory_bytes, cpu_s, wall_s } = limits;
-    // Address space that is only reserved does not count; what is written to does.
+    let CompileLimits { memory_bytes, cpu_s, wall_s, .. } = limits;
+    // Address space that is only reserved does not count; writable pages do, also untouched ones.
     limit(Resource::Data, memory_bytes, memory_bytes)?;
     limit(Resource::Cpu, cpu_s, cpu_s.saturating_add(1))?;
     limit(Resource::Core, 0, 0)?;

@@ -48,6 +48,9 @@ pub(crate) struct Args {
     data_dir: Option<PathBuf>,
     #[command(flatten)]
     node: NodeArgs,
+    #[cfg(feature = "compiler")]
+    #[command(flatten)]
+    compile_limits: crate::flags::compile::CompileArgs,
     #[command(flatten)]
     updates: updates::UpdateArgs,
     #[command(flatten)]
@@ -123,6 +126,11 @@ async fn start(args: &Args, updates: Updates, restarts: &Restarts, spans: Tracer
     let mut config = dhow_node::Config::new(&name, joined, data_dir, node_ip);
     let name = config.name.to_string();
     config.spans = spans;
+    config.compile = dhow_node::Compile::ControlNode;
+    #[cfg(feature = "compiler")]
+    {
+        config.compile = args.node.compile(&args.compile_limits);
+    }
     args.node.give_machine(&mut config, &mut options)?;
     (options.updates, options.move_ports) = (updates, !args.node.has_fixed_address());
     options.inherited = restarts.inherited();

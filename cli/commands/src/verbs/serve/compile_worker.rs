@@ -1,6 +1,6 @@
 //! `dhow compile-worker`: the internal subprocess in which a node compiles one program.
 
-use dhow_engine::{CompileLimits, Compiler, Target, Worker};
+use dhow_engine::{CompileLimits, Target};
 use dhow_metrics::cgroup::{Groups, Memory};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -8,10 +8,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How often the free memory of the control group is read.
+/// How often the free memory is read.
 const MEMORY_CHECK: Duration = Duration::from_millis(5);
-/// The most memory that a compiler leaves free: several times what it can touch between two checks.
-const MARGIN_BYTES_MAX: u64 = 64 << 20;
+/// The memory that a compiler of ordinary size leaves free: several times what it can touch between two checks.
+const MARGIN_BYTES: u64 = 64 << 20;
 
 /// What it may use.
 #[derive(clap::Parser)]
@@ -46,22 +46,22 @@ impl OpenFiles {
         Some(String::from_utf8_lossy(&bytes[..length]).into_owned())
     }
 
-    /// Returns the memory of the control group, and the resident bytes of this process.
+    /// Returns the memory of the machine or, if it has less, of the control group, and the resident bytes of this process.
     fn measure(&mut self, groups: &Groups) -> Option<(Memory, u64)> {
         let status = self.read(Path::new("/proc/self"), "status").unwrap_or_default();
-        Some((groups.memory_by(&mut |dir, name| self.read(dir, name))?, dhow_metrics::process::resident_in(&status)))
+        let machine = self.read(Path::new("/proc"), "meminfo").and_then(|info| Memory::of_machine(&info));
+        let group = groups.memory_by(&mut |dir, name| self.read(dir, name));
+        Some((machine.into_iter().chain(group).reduce(Memory::min)?, dhow_metrics::process::resident_in(&status)))
     }
 }
 
-/// Ends this process before its control group runs out of memory. With `memory.oom.group`, the kernel would kill the
+/// Ends this process before its machine or control group runs out of memory. With `memory.oom.group`, the kernel would kill the
 /// node together with its compiler.
 fn guard_memory(groups: &Groups, mut files: OpenFiles) {
     loop {
         if let Some((memory, _)) = files.measure(groups).filter(|(memory, own)| must_yield(*memory, *own)) {
             let limit = memory.limit >> 20;
-            dhow_engine::abandon_compile(format!(
-                "too little is free of the {limit} MiB of memory that the node's container may use; raise its limit"
-            ));
+            dhow_engine::abandon_compile(format!("too little is free of the {limit} MiB that the node has"));
         }
         std::thread::sleep(MEMORY_CHECK);
     }
@@ -69,10 +69,5 @@ fn guard_memory(groups: &Groups, mut files: OpenFiles) {
 
 /// The margin grows with the compiler's size, so a large one ends before a small one.
 fn must_yield(memory: Memory, own_bytes: u64) -> bool {
-    memory.available < (own_bytes / 2).min(MARGIN_BYTES_MAX)
-}
-
-/// Compiles by executing this binary again.
-pub(crate) fn compiler() -> Compiler {
-    Compiler::Worker(Worker::this_binary(VERB))
+    memory.available < (own_bytes / 2).min(MARGIN_BYTES).max(own_bytes / 16)
 }

@@ -5,16 +5,18 @@ mod chart;
 mod duties;
 mod tokens;
 
+use crate::flags::compile::CompileArgs;
 use crate::flags::spans::SpanArgs;
 use crate::flags::{access, acme, ranges};
 use crate::kube::Global;
-use crate::verbs::serve::{Permanent, compile_worker};
+use crate::verbs::serve::Permanent;
 use crate::{kubeconfig, output, paths, signals};
 use address::Address;
 use anyhow::Context as _;
 use dhow_cli_core::kubeconfig::Current;
 use dhow_client::Client;
-use dhow_engine::{CodeSettings, LoadError, Refusals};
+use dhow_diagnosis::StartReason;
+use dhow_engine::{CodeSettings, Compiler, LoadError, Refusals};
 use dhow_server::{BackupConfig, Bucket, Compile, CompileJob, CompileRefusal, Config, Join, Server, ServerError};
 use dhow_spans::Tracer;
 use dhow_types::Chain;
@@ -95,6 +97,8 @@ pub(crate) struct ControlArgs {
     access: access::AccessArgs,
     #[command(flatten)]
     pub(crate) spans: SpanArgs,
+    #[command(flatten)]
+    pub(crate) compile_limits: CompileArgs,
     /// The memory that stored objects may take, such as 2Gi; the process needs up to four times as much [default: an
     /// eighth of the memory]
     #[arg(long, value_name = "SIZE", value_parser = parse_store_limit)]
@@ -157,6 +161,9 @@ impl ControlArgs {
         let token = self.token.clone().or(self.tokens.read()?.control).unwrap_or_default();
         config.join = self.join.clone().map(|server| Join { server, token });
         config.spans = spans.clone();
+        let compiler = self.compile_limits.compiler();
+        let refusals = Refusals::default();
+        config.compile = Some(Compile::new(move |job| compile_for_agents(&compiler, &refusals, job)));
         config.packs_pods = self.scheduler_profile == SchedulerProfile::Pack;
         config.store_bytes_max = self.store_limit.unwrap_or(config.store_bytes_max);
         if let Some(seconds) = self.certificate_seconds {
@@ -298,20 +305,23 @@ pub(crate) fn state_dir(data_dir: &Path) -> PathBuf {
 }
 
 /// How a control node compiles for agents that cannot: as an agent does for itself.
-fn compile_for_agents(refusals: &Refusals, job: &CompileJob) -> Result<String, CompileRefusal> {
+fn compile_for_agents(compiler: &Compiler, refusals: &Refusals, job: &CompileJob) -> Result<String, CompileRefusal> {
     let settings: CodeSettings = job.settings.parse().map_err(CompileRefusal::Settings)?;
     let what = format!("{} for {settings}", job.digest);
     let compiled = match refusals.find(&what, Instant::now()) {
         Some(refusal) => Err(refusal),
         None => {
-            let compiled = compile_worker::compiler().compile_for(&settings, &job.program, &job.code);
+            let compiled = compiler.compile_for(&settings, &job.program, &job.code);
             compiled.inspect_err(|error| refusals.note(&what, error, Instant::now()))
         }
     };
     compiled.map_err(|error| match error {
         LoadError::OtherSettings { .. } => CompileRefusal::Settings(Chain(&error).to_string()),
         LoadError::Io { .. } | LoadError::Failed { .. } | LoadError::TimedOut { .. } => {
-            CompileRefusal::Failed(Chain(&error).to_string())
+            CompileRefusal::Failed(StartReason::CompilerStarved.attach(&Chain(&error).to_string()))
+        }
+        LoadError::TooCostly { .. } => {
+            CompileRefusal::Program(StartReason::CompilerLimit.attach(&format!("on the control node, {error}")))
         }
         // The agent says the rest.
         LoadError::Compile { detail } => CompileRefusal::Program(detail),
@@ -320,9 +330,7 @@ fn compile_for_agents(refusals: &Refusals, job: &CompileJob) -> Result<String, C
 }
 
 /// Starts a control node. `kubeconfig` is that of the cluster, by which a process that runs already is known.
-pub(crate) async fn start(mut config: Config, kubeconfig: &Path) -> anyhow::Result<Server> {
-    let refusals = Refusals::default();
-    config.compile = Some(Compile::new(move |job| compile_for_agents(&refusals, job)));
+pub(crate) async fn start(config: Config, kubeconfig: &Path) -> anyhow::Result<Server> {
     let deadline = Instant::now() + PREDECESSOR;
     let mut told = false;
     loop {

@@ -176,6 +176,7 @@ async fn start_node(args: &Args, server: &Server, places: &Places, name: &str, f
     let ip = args.node.address(&dir).await.unwrap_or(places.ip);
     let mut config = dhow_node::Config::new(name, joined, dir, ip);
     (config.spans, config.allow_file_images) = (places.spans.clone(), true);
+    config.compile = args.node.compile(&args.control.compile_limits);
     // All agents of the process share its addresses: one of them opens the node ports for all.
     if first {
         args.node.give_machine(&mut config, &mut options)?;

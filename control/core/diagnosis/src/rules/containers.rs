@@ -2,10 +2,11 @@
 
 use crate::report::{Output, Problem, Ref, View};
 use crate::snapshot::{Snapshot, message};
-use crate::text::{advice, count, quoted, sentence};
+use crate::text::{count, quoted, sentence};
 use dhow_api::{Tree, meta, site};
 use dhow_health::pull::PullReason;
 use dhow_health::start;
+use dhow_health::start_reason::StartReason;
 
 const UNSIGNED: &str = "SignatureValidationFailed";
 pub(super) const RAISE_MEMORY: &str = "Raise `resources.limits.memory`, or reduce the program's memory use.";
@@ -241,16 +242,20 @@ fn was_stopped(end: &Tree) -> bool {
     STOPPED.contains(&meta::int(end, "exitCode").unwrap_or(0))
 }
 
-fn cannot_start(cause: &str) -> Problem {
-    let steps = [
-        ("in use", "Give each container of the Pod its own port."),
-        ("memory", "Raise `resources.limits.memory`."),
-        ("import", "Check that the nodes provide everything that the program imports."),
-    ];
-    Problem::error("CannotStart", "The program cannot start")
-        .cause(cause)
-        .next(advice(cause, &steps).unwrap_or("Check the container's settings, and its program with `dhow inspect`."))
-        .view(View::Program)
+fn cannot_start(message: &str) -> Problem {
+    let (cause, reason) = StartReason::detach(message);
+    let next = match reason {
+        Some(StartReason::CompilerLimit) => {
+            "Compile it on a larger machine, or raise `--compile-memory` or `--compile-timeout` there. The Pod's own limits have no effect on this."
+        }
+        Some(StartReason::CompilerStarved) => {
+            "Free memory, CPU time or disk space on the machine that compiles it. The node tries again by itself."
+        }
+        Some(StartReason::MissingImport) => "Check that the nodes provide everything that the program imports.",
+        Some(StartReason::PortInUse) => "Give each container of the Pod its own port.",
+        None => "Check the container's settings, and its program with `dhow inspect`.",
+    };
+    Problem::error("CannotStart", "The program cannot start").cause(cause).next(next).view(View::Program)
 }
 
 /// Returns the place and the reason of the trap in a termination message, as the end of a sentence.

@@ -1,8 +1,9 @@
 //! A cluster in this process and in a temporary folder, whose Pods are isolated and observed.
 
+use crate::flags::compile::CompileArgs;
 use crate::kube::{Discovery, Global, Session};
 use crate::verbs::objects::apply::{DryRun, apply_one};
-use crate::verbs::serve::{compile_worker, server};
+use crate::verbs::serve::server;
 use anyhow::Context as _;
 use dhow_api::meta;
 use dhow_cli_core::doctor::Level;
@@ -24,7 +25,7 @@ const NODE: &str = "sandbox";
 const PODS: &str = "/api/v1/namespaces/default/pods";
 /// The default thresholds would keep Pods from starting on a developer's full disk.
 const EVICTION: &str = "memory.available<100Mi,nodefs.available<100Mi";
-/// The time until a Pod must run, which is also the compiler's limit. After it, the result is unknown.
+/// The time until a Pod must run, which is ample for the quick code of the largest program. After it, the result is unknown.
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(100);
 /// The time for a crash that follows the request to show.
@@ -58,7 +59,7 @@ impl Cluster {
         let joined = JoinedIdentity { server: server.url(), ca_pem: server.ca_pem().to_owned(), identity };
         // By default, a node opens no ports for its Pods, and gives them no host paths or devices.
         let mut config = dhow_node::Config::new(NODE, joined, directory.join(NODE), ip.into());
-        config.compile = Compile::Here(compile_worker::compiler());
+        config.compile = Compile::Here(CompileArgs::default().compiler());
         config.eviction = Thresholds::parse(EVICTION).expect("the thresholds are valid");
         let node = self.node.insert(Node::start(config).await?);
         let (switch, engine) = node.parts();

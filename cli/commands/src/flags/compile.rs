@@ -1,0 +1,38 @@
+//! The limits of the compiler, for a node and for a control node that compiles for agents.
+
+use crate::verbs::serve::compile_worker;
+use dhow_engine::{CompileLimits, Compiler, Worker};
+
+#[derive(Default, clap::Args)]
+pub(crate) struct CompileArgs {
+    /// The memory that compiling one program may use, such as 6Gi [default: 64 times the program's size, at least 2Gi,
+    /// and at most the machine's memory]
+    #[arg(long, value_name = "SIZE", value_parser = memory_bytes)]
+    compile_memory: Option<u64>,
+    /// The time that compiling a program of up to 32 MiB may take; larger programs get more in proportion [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = timeout_s)]
+    compile_timeout: Option<u64>,
+}
+
+impl CompileArgs {
+    /// Compiles by executing this binary again.
+    pub(crate) fn compiler(&self) -> Compiler {
+        let default = CompileLimits::default();
+        let limits = CompileLimits {
+            memory_bytes: self.compile_memory.unwrap_or(default.memory_bytes),
+            memory_bytes_max: self.compile_memory.unwrap_or_else(dhow_metrics::cgroup::memory_capacity),
+            cpu_s: self.compile_timeout.unwrap_or(default.cpu_s),
+            wall_s: self.compile_timeout.unwrap_or(default.wall_s),
+        };
+        Compiler::Worker(Worker { limits, ..Worker::this_binary(compile_worker::VERB) })
+    }
+}
+
+fn memory_bytes(text: &str) -> Result<u64, &'static str> {
+    dhow_node::parse_size(text).ok().filter(|bytes| *bytes >= 64 << 20).ok_or("expected at least 64Mi, such as 6Gi")
+}
+
+fn timeout_s(text: &str) -> Result<u64, &'static str> {
+    let seconds = dhow_types::duration_ms(text).map(|ms| ms / 1000).filter(|seconds| (1..=86_400).contains(seconds));
+    seconds.ok_or("expected a duration from 1s to 24h, such as 20m")
+}
