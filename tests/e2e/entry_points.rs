@@ -128,12 +128,8 @@ fn a_service_runs_its_loop_beside_its_handler() {
         apply(&cluster, name, json!({"metadata": {"annotations": annotations}, "spec": spec}));
         expose(&cluster, name, 8080)
     };
-    // The body is one number, which may come as a chunk.
-    let number = |response: String| {
-        let body = response.split_once("\r\n\r\n").unwrap().1;
-        let lines: Vec<&str> = body.lines().collect();
-        lines.get(1).unwrap_or(&lines[0]).parse::<u32>().unwrap()
-    };
+    // The body is one chunk with a number.
+    let number = |body: String| body.lines().nth(1).unwrap().parse::<u32>().unwrap();
     let plain = start("plain", json!({}));
     assert_eq!(number(http_get(plain, "/ticks")), 0);
     wait_for_event(&cluster, "set the Pod annotation `dhow.dev/run-beside-handler`");
@@ -141,7 +137,7 @@ fn a_service_runs_its_loop_beside_its_handler() {
     let annotations = json!({"dhow.dev/run-beside-handler": "true"});
     let service = start("service", annotations.clone());
     let first = number(http_get(service, "/ticks"));
-    eventually(|| if number(get_once(service, "/ticks")?) > first { Ok(()) } else { Err("no tick".to_owned()) });
+    eventually(|| if number(http_get(service, "/ticks")) > first { Ok(()) } else { Err("no tick".to_owned()) });
     http_get(service, "/return");
     wait_for(&cluster, &["logs", "service"], "the handler keeps serving");
     assert!(number(http_get(service, "/requests")) > 3);
