@@ -50,7 +50,7 @@ mod tests {
             let tree = json!({"metadata": {"annotations": {HANDLER_TIMEOUT: value}}});
             validate(&Path::root("metadata.annotations"), &tree, &mut faults);
             assert_eq!(handler_timeout_ms(value), ms, "{value}");
-            assert_eq!(faults.iter().count(), usize::from(ms.is_none()), "{value}");
+            assert_eq!(faults.len(), usize::from(ms.is_none()), "{value}");
         }
     }
 

@@ -25,9 +25,10 @@ use dhow_runtime_contract::EntryPoint;
 use parking_lot::Mutex;
 use wasmtime::component::{Component, Linker};
 
+use crate::compile::limits::CompileLimits;
 use crate::compile::linkers::{EngineFamily, Linkers};
 use crate::compile::module;
-use crate::compile::process::{CompileLimits, Compiler, Worker, read_program};
+use crate::compile::process::{Compiler, Worker, read_program};
 use crate::compile::program::{self, Command, Linked, LoadError, Pre};
 use crate::compile::queue::CompileJob;
 use crate::compile::refusals::Refusals;
@@ -36,7 +37,7 @@ use crate::compile::target::{Code, CodeSettings, Target};
 /// What code is called whose engine is not known yet.
 const UNNAMED: &str = "unnamed";
 
-/// How many times longer than a first compile an optimization may take by the clock: an hour. Nobody waits for it, and
+/// How many times longer than a first compile an optimization may take by the clock: an hour or more. Nobody waits for it, and
 /// on a busy node it gets little processor time.
 const OPTIMIZE_WALL_FACTOR: u64 = 12;
 
@@ -256,7 +257,7 @@ impl Cache {
         let _removed = fs::remove_file(&file);
         match linked {
             Ok(linked) => Ok(Some(linked)),
-            // Optimizing would cost even more.
+            // Optimizing would take about as much memory, and more time.
             Err(error @ (LoadError::TooCostly { .. } | LoadError::TimedOut { .. })) => {
                 self.note_refusal(digest, &error);
                 Err(error)

@@ -2,8 +2,9 @@
 //!
 //! The binary re-executes itself with a hidden subcommand (`translate`). The child reads the program from standard
 //! input and writes to a cache file on standard output; it needs no other files, sockets or secrets. It confines itself
-//! and limits its time and mapped memory before reading any input, runs at the lowest priority, and exits with its parent. It reports its
-//! result as one line of JSON on standard error. An embedder without that subcommand compiles in-process.
+//! and limits its time and mapped memory before reading any input, runs at the lowest priority, and exits with its
+//! parent. It reports its result as one line of JSON on standard error. An embedder without that subcommand compiles
+//! in-process.
 //!
 //! The parent watches the child's resident memory, which no limit of the system bounds.
 
@@ -21,8 +22,7 @@ use std::time::{Duration, Instant};
 use dhow_files::{Access, NewFile};
 use serde::{Deserialize, Serialize};
 
-use crate::compile::limits::Budget;
-pub(crate) use crate::compile::limits::CompileLimits;
+use crate::compile::limits::{Budget, CompileLimits};
 use crate::compile::linkers::EngineFamily;
 use crate::compile::program::LoadError;
 use crate::compile::queue::CompileJob;

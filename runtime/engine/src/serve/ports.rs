@@ -4,6 +4,7 @@ use std::future::poll_fn;
 use std::net::{Ipv6Addr, SocketAddr};
 use std::task::Poll;
 
+use dhow_health::start_reason::StartReason;
 use dhow_runtime_contract::HTTP_PORT_DEFAULT;
 use dhow_switch::{Listener, NetError, PodNet, Stream};
 use tokio::task::JoinSet;
@@ -25,9 +26,18 @@ pub(crate) fn listen(net: &PodNet, ports: &[u16]) -> Result<Vec<Listener>, End> 
             continue;
         }
         let listener = net.listen(SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)), BACKLOG);
-        listeners.push(listener.map_err(|error| End::cannot_run(format!("listening on port {port}: {error}")))?);
+        listeners.push(listener.map_err(|error| not_listening(port, &error))?);
     }
     Ok(listeners)
+}
+
+fn not_listening(port: u16, error: &NetError) -> End {
+    let message = format!("listening on port {port}: {error}");
+    End::cannot_run(if matches!(error, NetError::AddrInUse) {
+        StartReason::PortInUse.attach(&message)
+    } else {
+        message
+    })
 }
 
 /// All ports of a container. Dropping it terminates their connections, and with them the guests.
