@@ -11,6 +11,9 @@ const BASIC_BYTES: u64 = 32 << 20;
 /// The resident memory of a compiler for each byte of function bodies, and for each byte of the file.
 const MEMORY_PER_CODE_BYTE: u64 = 32;
 const MEMORY_PER_FILE_BYTE: u64 = 2;
+/// What each function adds to a program's size. The compiler keeps up to 12 KiB for even a small function, and GHC
+/// makes very many: Pandoc has 595,000 in 54 MiB.
+const BYTES_PER_FUNCTION: u64 = 256;
 /// Mapped memory that the compiler's threads and allocator need however small the program is.
 const MAPPED_EXTRA_BYTES: u64 = 256 << 20;
 /// Sections that are looked at for the estimate. The code in further ones is left out.
@@ -41,7 +44,7 @@ impl Default for CompileLimits {
 }
 
 impl CompileLimits {
-    /// Returns the limits for a file of this size.
+    /// Returns the limits for a program of this size.
     pub(crate) fn for_size(self, bytes: u64) -> Self {
         let scale = |basic: u64| {
             let scaled = u128::from(basic) * u128::from(bytes.max(BASIC_BYTES)) / u128::from(BASIC_BYTES);
@@ -88,9 +91,11 @@ impl Budget {
     /// Reads only the headers of the program's sections.
     pub(crate) fn of(program: &File, limits: CompileLimits) -> io::Result<Self> {
         let bytes = program.metadata()?.len();
-        let for_code = code_bytes(program, bytes).saturating_mul(MEMORY_PER_CODE_BYTE);
+        let code = code_of(program, bytes);
+        let for_functions = code.functions * BYTES_PER_FUNCTION;
+        let for_code = code.bytes.saturating_mul(MEMORY_PER_CODE_BYTE);
         let estimate_bytes = for_code.saturating_add(bytes.saturating_mul(MEMORY_PER_FILE_BYTE));
-        Ok(Self { limits: limits.for_size(bytes), estimate_bytes })
+        Ok(Self { limits: limits.for_size(bytes + for_functions), estimate_bytes })
     }
 
     /// Whether an attempt is pointless. Toolchains differ, so a program that may just fit gets one.
@@ -99,9 +104,16 @@ impl Budget {
     }
 }
 
+/// The function bodies of a program.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Code {
+    bytes: u64,
+    functions: u64,
+}
+
 /// Adds up the function bodies of all modules in a file. Damaged parts are left to the compiler.
-fn code_bytes(program: &File, file_bytes: u64) -> u64 {
-    let mut code = 0;
+fn code_of(program: &File, file_bytes: u64) -> Code {
+    let mut code = Code::default();
     // The sections that are left of each module or component that has begun, and whether it is a module.
     let mut open = Vec::from_iter(is_module(program, 0).map(|is_module| (HEADER_BYTES..file_bytes, is_module)));
     for _ in 0..SECTIONS_MAX {
@@ -111,7 +123,10 @@ fn code_bytes(program: &File, file_bytes: u64) -> u64 {
         };
         open.push((content.end..rest.end, in_module));
         if in_module && id == CODE_SECTION {
-            code += content.end - content.start;
+            let bytes = content.end - content.start;
+            code.bytes += bytes;
+            // A body has at least three bytes, so a section cannot claim more functions than fit into it.
+            code.functions += item_count(program, content.start).unwrap_or(0).min(bytes / 3);
         } else if !in_module && NESTED_SECTIONS.contains(&id) {
             let sections = content.start + HEADER_BYTES..content.end;
             open.extend(is_module(program, content.start).map(|is_module| (sections, is_module)));
@@ -137,6 +152,13 @@ fn section(program: &File, at: u64) -> Option<(u8, std::ops::Range<u64>)> {
     let size = reader.read_var_u32().ok()?;
     let start = at + reader.current_position() as u64;
     Some((id, start..start + u64::from(size)))
+}
+
+/// Reads the number with which a section's content starts.
+fn item_count(program: &File, at: u64) -> Option<u64> {
+    let mut count = [0; 5];
+    let length = program.read_at(&mut count, at).ok()?;
+    wasmparser::BinaryReader::new(&count[..length], 0).read_var_u32().ok().map(u64::from)
 }
 
 #[cfg(test)]
@@ -165,16 +187,27 @@ mod tests {
         let fields = format!(r#"(memory 1) (func {}) (data "{}")"#, "nop ".repeat(100), "x".repeat(5000));
         let module = wat::parse_str(format!("(module {fields})")).unwrap();
         let component = format!("(component (core module {fields}) (component (core module {fields})))");
-        for (wasm, expected) in [
-            (module.clone(), 104),
-            (wat::parse_str(component).unwrap(), 208),
-            (module[..50].to_vec(), 0),
-            (b"text that is no program".to_vec(), 0),
+        for (wasm, bytes, functions) in [
+            (module.clone(), 104, 1),
+            (wat::parse_str(component).unwrap(), 208, 2),
+            (module[..50].to_vec(), 0, 0),
+            (b"text that is no program".to_vec(), 0, 0),
+            (b"\0asm\x01\0\0\0\x0a\x05\xff\xff\xff\xff\x0f".to_vec(), 5, 1),
         ] {
             let mut file = tempfile::tempfile().unwrap();
             file.write_all(&wasm).unwrap();
-            assert_eq!(code_bytes(&file, wasm.len() as u64), expected);
+            assert_eq!(code_of(&file, wasm.len() as u64), Code { bytes, functions });
         }
+    }
+
+    #[test]
+    fn many_small_functions_raise_the_limits() {
+        // A code section of 2^21 bytes with 2^19 functions. Their bodies are never read.
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(b"\0asm\x01\0\0\0\x0a\x80\x80\x80\x01\x80\x80\x20").unwrap();
+        file.set_len(4 << 20).unwrap();
+        let budget = Budget::of(&file, CompileLimits::default()).unwrap();
+        assert_eq!(budget.limits.memory_bytes >> 20, 8448);
     }
 
     #[test]
