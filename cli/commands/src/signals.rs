@@ -28,14 +28,29 @@ pub(crate) fn stop_signal() -> impl Future<Output = std::io::Result<StopSignal>>
     }
 }
 
+/// Resolves at SIGHUP, which it catches from the call on. It never does if that signal is ignored, as under `nohup`.
+pub(crate) fn hangup() -> impl Future<Output = ()> {
+    // SAFETY: all zeros are a valid `sigaction`, and without a new action the call only fills it.
+    let is_ignored = unsafe {
+        let mut action: libc::sigaction = std::mem::zeroed();
+        libc::sigaction(libc::SIGHUP, std::ptr::null(), &raw mut action) == 0 && action.sa_sigaction == libc::SIG_IGN
+    };
+    let signals = (!is_ignored).then(|| signal(SignalKind::hangup()));
+    async {
+        match signals {
+            Some(Ok(mut signals)) => signals.recv().await.unwrap_or_default(),
+            _ => std::future::pending().await,
+        }
+    }
+}
+
 /// Runs `work`, and drops it with an error at SIGINT, SIGTERM or SIGHUP.
 #[cfg(feature = "control")]
 pub(crate) async fn unless_stopped<T>(work: impl Future<Output = T>) -> Result<T, Interrupted> {
-    let hangup = async { signal(SignalKind::hangup()).ok()?.recv().await };
     tokio::select! {
         biased;
         Ok(()) = stop_requested() => Err(Interrupted),
-        Some(()) = hangup => Err(Interrupted),
+        () = hangup() => Err(Interrupted),
         result = work => Ok(result),
     }
 }

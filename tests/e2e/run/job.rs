@@ -91,14 +91,15 @@ fn edit_on_both_sides(folder: &Path, mut command: Command) {
 
     let told = fs::read_to_string(log.path()).unwrap();
     assert_eq!(status.code(), Some(1), "{told}");
-    for line in ["Git ignores them: secret.env\n", "back: kept, tmp/new\n", "kept here: gone\n", "created: escape\n"] {
+    for line in ["Git ignores them: secret.env\n", "back: kept, tmp/new\n", "`: gone\n", "created: escape\n"] {
         assert!(told.contains(line), "{line}: {told}");
     }
     let saved = Path::new(told.rsplit('`').nth(1).unwrap());
+    let moved = Path::new(told.split("moved to `").nth(1).unwrap().split('`').next().unwrap());
     for (path, content) in [
         (folder.join("kept"), "old\ntyped\n"),
         (folder.join("tmp/new"), "old"),
-        (folder.join("gone"), "old"),
+        (moved.join("gone"), "old"),
         (folder.join("both"), "mine"),
         (folder.join("secret.env"), "mine"),
         (saved.join("both"), "theirs\n"),
@@ -106,6 +107,7 @@ fn edit_on_both_sides(folder: &Path, mut command: Command) {
     ] {
         assert_eq!(fs::read_to_string(&path).unwrap(), content, "{}", path.display());
     }
+    assert!(!folder.join("gone").exists());
     assert!(!folder.join("escape").is_symlink());
 }
 

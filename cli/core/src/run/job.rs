@@ -114,7 +114,9 @@ impl Job {
         let mut container =
             json!({"name": CONTAINER, "image": self.image, "command": ["sleep", "infinity"], "workingDir": "/"});
         if !self.env.is_empty() {
-            container["env"] = self.env.iter().map(|(name, value)| json!({"name": name, "value": value})).collect();
+            // Kubernetes would expand `$(NAME)` and `$$`.
+            let literal = |(name, value): (&String, &String)| json!({"name": name, "value": value.replace('$', "$$")});
+            container["env"] = self.env.iter().map(literal).collect();
         }
         // A write outside the folder has to fail, because its file would be lost.
         if self.folder.as_deref() != Some(Path::new("/")) {

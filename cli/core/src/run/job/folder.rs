@@ -39,6 +39,8 @@ pub enum Omission {
     Ignored,
     /// It is a link to a place outside the folder.
     OuterLink,
+    /// It is a directory that a run has made for its results.
+    Results,
     /// It is a pipe, a socket or a device, or its name is not UTF-8.
     Unsupported,
 }
@@ -75,6 +77,7 @@ pub fn omission_report(omitted: &BTreeMap<Omission, Vec<PathBuf>>) -> Vec<String
         let why = match omission {
             Omission::Ignored => "Git ignores them",
             Omission::OuterLink => "they are links that are absolute or leave the folder",
+            Omission::Results => "they are results of other runs",
             Omission::Unsupported => "they are special files, or their names are not UTF-8",
         };
         format!("left out, because {why}: {}", names(paths))

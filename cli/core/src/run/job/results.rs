@@ -1,7 +1,7 @@
 //! Decides which results of a Job are written into the local folder.
 //!
-//! Invariants: a result replaces only what the tool has seen, nothing local is deleted, and no link is created. The
-//! Pod's archive is not trusted.
+//! Invariants: a result replaces only what the tool has seen, what the tool deletes is only moved away, and no link is
+//! created. The Pod's archive is not trusted.
 
 use super::folder::names;
 use std::collections::BTreeMap;
@@ -30,6 +30,10 @@ pub struct Versions<'a> {
     pub result: &'a Item,
     /// What the local folder has now.
     pub local: Option<&'a Item>,
+    /// Whether the local entry is a file without any permission to write.
+    pub is_read_only: bool,
+    /// Whether the local folder has one of the [`logs_of`] the entry, which the tool's folder lacks.
+    pub has_other_log: bool,
 }
 
 /// The action for a result.
@@ -55,6 +59,12 @@ pub enum Obstacle {
     /// Writing it would delete a local entry, or follow a link.
     #[error("a local file, directory or link is in the way")]
     InTheWay,
+    /// The user has protected the local file.
+    #[error("the local files are read-only")]
+    ReadOnly,
+    /// SQLite would apply the local log to the tool's database, and so undo its commits.
+    #[error("each has a local `-wal` or `-journal` file that does not belong to the tool's version")]
+    Log,
     /// Git would run a hook or a setting from there.
     #[error("they are in `.git`")]
     Repository,
@@ -76,8 +86,12 @@ pub struct OutsideName(PathBuf);
 pub struct Report {
     /// The files that were written.
     pub written: Vec<PathBuf>,
-    /// The entries that the tool deleted.
+    /// The files and links that the tool deleted, and that were moved out of their places.
     pub deleted: Vec<PathBuf>,
+    /// The directory that has them.
+    pub moved_to: Option<PathBuf>,
+    /// Those that the tool deleted, but that have changed locally or cannot be moved.
+    pub not_deleted: Vec<PathBuf>,
     /// The results that were not written.
     pub withheld: BTreeMap<Obstacle, Vec<PathBuf>>,
     /// The directory that has the files among those.
@@ -92,7 +106,8 @@ pub fn relative_name(name: &Path) -> Result<PathBuf, OutsideName> {
 }
 
 /// Decides on an entry that the tool has created or changed.
-pub fn plan_result(path: &Path, Versions { sent, result, local }: Versions<'_>) -> Action {
+pub fn plan_result(path: &Path, versions: Versions<'_>) -> Action {
+    let Versions { sent, result, local, is_read_only, has_other_log } = versions;
     if local == Some(result) {
         return Action::Nothing;
     }
@@ -102,15 +117,25 @@ pub fn plan_result(path: &Path, Versions { sent, result, local }: Versions<'_>) 
         (None, _, Some(_)) => Obstacle::Unseen,
         _ if sent != local => Obstacle::Changed,
         (_, Item::Directory, Some(_)) | (_, _, Some(Item::Directory)) => Obstacle::InTheWay,
+        _ if is_read_only => Obstacle::ReadOnly,
+        _ if has_other_log => Obstacle::Log,
         _ => return Action::Write,
     };
     Action::Withhold(obstacle)
 }
 
-/// Returns the entries that the tool deleted. A directory stands for its content.
-pub fn deleted(sent: &Items, returned: &Items) -> Vec<PathBuf> {
-    let is_gone = |path: &Path| sent.contains_key(path) && !returned.contains_key(path);
-    sent.keys().filter(|path| is_gone(path) && !path.parent().is_some_and(is_gone)).cloned().collect()
+/// Returns the entries that the tool deleted. A directory comes after its content.
+pub fn deleted<'a>(sent: &'a Items, returned: &'a Items) -> impl Iterator<Item = (&'a PathBuf, &'a Item)> {
+    sent.iter().rev().filter(|(path, _)| !returned.contains_key(*path))
+}
+
+/// Returns the files that SQLite applies to a database of this name when it opens it.
+pub fn logs_of(database: &Path) -> [PathBuf; 2] {
+    ["-wal", "-journal"].map(|suffix| {
+        let mut name = database.as_os_str().to_owned();
+        name.push(suffix);
+        name.into()
+    })
 }
 
 impl Report {
@@ -120,8 +145,18 @@ impl Report {
         if !self.written.is_empty() {
             lines.push(format!("brought back: {}", names(&self.written)));
         }
-        if !self.deleted.is_empty() {
-            lines.push(format!("deleted by the tool, but kept here: {}", names(&self.deleted)));
+        if let Some(directory) = &self.moved_to {
+            lines.push(format!(
+                "deleted by the tool, and moved to `{}`: {}",
+                directory.display(),
+                names(&self.deleted)
+            ));
+        }
+        if !self.not_deleted.is_empty() {
+            lines.push(format!(
+                "not deleted, because they have changed or cannot be moved: {}",
+                names(&self.not_deleted)
+            ));
         }
         lines.extend(self.withheld.iter().map(|(why, paths)| format!("not written, because {why}: {}", names(paths))));
         if let Some(directory) = &self.saved_in {
@@ -132,6 +167,7 @@ impl Report {
 
     /// Returns the command's exit code. A script must not continue with results that are missing.
     pub fn exit_code(&self, of_tool: i32) -> i32 {
-        if of_tool == 0 && !self.withheld.is_empty() { 1 } else { of_tool }
+        let is_complete = self.withheld.is_empty() && self.not_deleted.is_empty();
+        if of_tool == 0 && !is_complete { 1 } else { of_tool }
     }
 }

@@ -112,15 +112,24 @@ fn a_result_replaces_only_what_the_tool_has_seen() {
         ("a", None, &link, None, withhold(Obstacle::Link)),
         ("sub/.git/hooks/pre-commit", None, &new, None, withhold(Obstacle::Repository)),
     ] {
-        let versions = Versions { sent, result, local };
+        let versions = Versions { sent, result, local, is_read_only: false, has_other_log: false };
         assert_eq!(plan_result(Path::new(path), versions), expected, "{path} {versions:?}");
     }
 }
 
 #[test]
-fn a_deleted_directory_stands_for_its_content() {
+fn a_deleted_directory_comes_after_its_content() {
     let items = |names: &str| -> Items { names.split(' ').map(|name| (name.into(), Item::Directory)).collect() };
-    assert_eq!(deleted(&items("a a/b a/b/c d d/e f"), &items("d f g")), ["a", "d/e"].map(PathBuf::from));
+    let sent = items("a a/b a/b/c d d/e f");
+    let returned = items("d f g");
+    let found: Vec<_> = deleted(&sent, &returned).map(|(path, _)| path.to_str().unwrap()).collect();
+    assert_eq!(found, ["d/e", "a/b/c", "a/b", "a"]);
+}
+
+#[test]
+fn variables_are_not_expanded() {
+    let job = Job { env: [("A".to_owned(), "$$ $(B)".to_owned())].into(), ..job(None, "sh", None) };
+    assert_eq!(job.pod()["containers"][0]["env"][0]["value"], "$$$$ $$(B)");
 }
 
 #[test]

@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The exit codes of a process that a signal has ended.
+const CODE_HANGUP: i32 = 128 + 1;
 const CODE_INTERRUPTED: i32 = 128 + 2;
 const CODE_KILLED: i32 = 128 + 9;
 const CODE_BROKEN_PIPE: i32 = 128 + 13;
@@ -90,7 +91,7 @@ async fn supervise(
     object: &serde_json::Value,
     inputs: Inputs,
 ) -> anyhow::Result<Outcome> {
-    let mut stop = pin!(signals::stop_signal());
+    let mut stop = pin!(stop_code());
     let lease = Lease::new(session, &job.name);
     let mut creation = pin!(lease.create(object));
     let signal = tokio::select! {
@@ -113,12 +114,20 @@ async fn supervise(
     outcome
 }
 
-fn stopped(signal: std::io::Result<StopSignal>) -> anyhow::Result<Outcome> {
-    let code = match signal.context("waiting for signals")? {
-        StopSignal::Interrupt => CODE_INTERRUPTED,
-        StopSignal::Terminate => CODE_TERMINATED,
-    };
-    Ok(Outcome { code, results: None })
+/// Waits for a signal that ends the run, and returns its exit code. It catches the signals from the call on.
+fn stop_code() -> impl Future<Output = std::io::Result<i32>> {
+    let stop = signals::stop_signal();
+    let hangup = signals::hangup();
+    async {
+        tokio::select! {
+            signal = stop => Ok(if signal? == StopSignal::Interrupt { CODE_INTERRUPTED } else { CODE_TERMINATED }),
+            () = hangup => Ok(CODE_HANGUP),
+        }
+    }
+}
+
+fn stopped(code: std::io::Result<i32>) -> anyhow::Result<Outcome> {
+    Ok(Outcome { code: code.context("waiting for signals")?, results: None })
 }
 
 async fn work(session: &Session, lease: &Lease<'_>, job: &Job, inputs: Inputs) -> anyhow::Result<Outcome> {

@@ -85,8 +85,13 @@ impl Folder {
         let mut directories = Vec::new();
         for entry in listed.with_context(|| format!("listing `{}`", full.display()))? {
             let path = parent.join(entry.file_name());
-            // Another run in this folder may be filling its staging directory.
-            if path.ends_with(".git") || path.to_string_lossy().starts_with(STAGING_PREFIX) {
+            if path.ends_with(".git") {
+                continue;
+            }
+            // Another run in this folder may be filling or removing its staging directory.
+            let is_directory = entry.file_type().map_or(true, |kind| kind.is_dir());
+            if is_directory && path.to_string_lossy().starts_with(STAGING_PREFIX) {
+                self.omit(Omission::Results, path);
                 continue;
             }
             let metadata = entry.metadata().with_context(|| format!("reading `{}`", entry.path().display()))?;

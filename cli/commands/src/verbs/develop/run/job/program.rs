@@ -87,7 +87,7 @@ impl Program {
         let image = pulled.with_context(|| format!("pulling `{name}`"))?;
         let defaults = &image.defaults;
         let has_files = image.files.is_some() || !image.layers.is_empty() || !image.others.is_empty();
-        let has_arguments = !defaults.entrypoint.is_empty() || !defaults.args.is_empty();
+        let has_arguments = !defaults.entrypoint.is_empty() || !defaults.args.is_empty() || defaults.function.is_some();
         if has_files || has_arguments || !defaults.env.is_empty() || defaults.spin.is_some() {
             bail!(
                 "`--job` runs only a single program, and the image `{name}` also has files or settings\nhint: run it \

@@ -1,13 +1,14 @@
 //! Receives the folder from the Pod, and writes what the tool changed into the local one.
 //!
 //! Changed files first go to a staging directory, so that a broken transfer changes nothing. Those that cannot take
-//! their places stay there. The local folder is entered one name at a time, and never through a link.
+//! their places stay there. Files that the tool deleted move to a second such directory. The local folder is entered one
+//! name at a time, and never through a link.
 
 use super::folder::Hashing;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::run::job::folder::{RETURNED_MAX, Size};
 use dhow_cli_core::run::job::results::{
-    Action, Item, Items, Obstacle, Report, Versions, deleted, plan_result, relative_name,
+    Action, Item, Items, Obstacle, Report, Versions, deleted, logs_of, plan_result, relative_name,
 };
 use dhow_cli_core::run::job::{Directory, PROGRAM_DIRECTORY};
 use rustix::fs::{self as sys, AtFlags, FileType, Mode, OFlags, Stat};
@@ -38,7 +39,7 @@ impl Results {
     pub(super) fn stage(archive: impl Read, directory: &Directory, sent: Items) -> anyhow::Result<Self> {
         let root = directory.host.clone();
         // A tool that changes nothing also works on a read-only folder.
-        let staging = TempDir::with_prefix_in(STAGING_PREFIX, &root).or_else(|_| TempDir::with_prefix(STAGING_PREFIX));
+        let staging = private_directory(&root).or_else(|_| private_directory(&std::env::temp_dir()));
         let staging = staging.context("creating a directory for the results")?;
         let mut results = Self { root, sent, returned: Items::new(), staging };
         let mut size = Size::default();
@@ -64,7 +65,7 @@ impl Results {
 
     /// Writes the results that may be written, and keeps the other files in the staging directory.
     pub(super) fn apply(self) -> Report {
-        let mut report = Report { deleted: deleted(&self.sent, &self.returned), ..Report::default() };
+        let mut report = self.apply_deletions();
         let mut keeps_files = false;
         for (path, result) in self.returned.iter().filter(|(path, item)| self.sent.get(*path) != Some(*item)) {
             let is_file = matches!(result, Item::File(_));
@@ -83,6 +84,55 @@ impl Results {
         }
         report.saved_in = keeps_files.then(|| self.staging.keep());
         report
+    }
+
+    /// Moves the files away that the tool deleted, and removes the directories that it deleted if they become empty.
+    fn apply_deletions(&self) -> Report {
+        let mut report = Report::default();
+        let mut bin = None;
+        for (path, sent) in deleted(&self.sent, &self.returned) {
+            if *sent == Item::Directory {
+                let name = path.file_name().unwrap_or_default();
+                let remove = |parent| Ok(sys::unlinkat(parent, name, AtFlags::REMOVEDIR)?);
+                // It may have files that the tool has not seen.
+                let _not_empty: io::Result<()> = open_parent(&self.root, path).and_then(remove);
+                continue;
+            }
+            match dhow_files::if_found(self.move_away(path, sent, &mut bin)) {
+                Ok(Some(true)) => report.deleted.push(path.clone()),
+                Ok(None) => {}
+                Ok(Some(false)) | Err(_) => report.not_deleted.push(path.clone()),
+            }
+        }
+        report.deleted.reverse();
+        report.not_deleted.reverse();
+        report.moved_to = bin.filter(|_| !report.deleted.is_empty()).map(TempDir::keep);
+        report
+    }
+
+    /// Moves a local entry into `bin`, which it creates if necessary. Returns false if the entry has changed.
+    fn move_away(&self, path: &Path, sent: &Item, bin: &mut Option<TempDir>) -> io::Result<bool> {
+        let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
+        let parent = open_parent(&self.root, path)?;
+        let (local, _) = look(&parent, name)?.ok_or(io::ErrorKind::NotFound)?;
+        if local != *sent {
+            return Ok(false);
+        }
+        let bin = match bin {
+            Some(bin) => bin,
+            None => bin.insert(private_directory(&self.root)?),
+        };
+        let place = bin.path().join(path);
+        place.parent().map(fs::create_dir_all).transpose()?;
+        sys::renameat(&parent, name, sys::CWD, &place)?;
+        Ok(true)
+    }
+
+    fn has_other_log(&self, path: &Path) -> bool {
+        let has_content = |log: &Path| fs::symlink_metadata(self.root.join(log)).is_ok_and(|it| it.len() > 0);
+        logs_of(path)
+            .iter()
+            .any(|log| has_content(log) && !(self.sent.contains_key(log) && self.returned.contains_key(log)))
     }
 
     fn stage_file(&self, path: &Path, content: impl Read) -> io::Result<Item> {
@@ -112,7 +162,13 @@ impl Results {
         let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
         let parent = dhow_files::if_found(open_parent(&self.root, path))?;
         let local = parent.as_ref().map(|parent| look(parent, name)).transpose()?.flatten();
-        let versions = Versions { sent: self.sent.get(path), result, local: local.as_ref().map(|(item, _)| item) };
+        let versions = Versions {
+            sent: self.sent.get(path),
+            result,
+            local: local.as_ref().map(|(item, _)| item),
+            is_read_only: local.as_ref().is_some_and(|(_, stat)| stat.st_mode & 0o222 == 0),
+            has_other_log: matches!(result, Item::File(_)) && self.has_other_log(path),
+        };
         let action = plan_result(path, versions);
         if action != Action::Write {
             return Ok(action);
@@ -130,6 +186,8 @@ impl Results {
         if let Some((Item::File(_), stat)) = &local {
             // A power failure must not leave an empty file in place of the user's.
             File::open(&staged)?.sync_all()?;
+            // Only root can give a file to another user.
+            let _not_permitted = std::os::unix::fs::chown(&staged, Some(stat.st_uid), Some(stat.st_gid));
             fs::set_permissions(&staged, Permissions::from_mode(stat.st_mode & 0o777))?;
         }
         // Reading a large file takes long enough for an editor to save it.
@@ -140,6 +198,10 @@ impl Results {
         sys::renameat(sys::CWD, &staged, &parent, name)?;
         Ok(Action::Write)
     }
+}
+
+fn private_directory(parent: &Path) -> io::Result<TempDir> {
+    tempfile::Builder::new().prefix(STAGING_PREFIX).permissions(Permissions::from_mode(0o700)).tempdir_in(parent)
 }
 
 /// Opens the directory that contains `path`. Fails with `ENOTDIR` at a link.
@@ -202,6 +264,34 @@ mod tests {
             builder.append(&header, io::empty()).unwrap();
         }
         builder.into_inner().unwrap()
+    }
+
+    /// The tool empties `a.db`, and deletes all other files that it gets.
+    #[test]
+    fn a_database_never_ends_beside_a_log_of_its_old_version() {
+        let item = |content: &str| Item::File(<sha2::Sha256 as sha2::Digest>::digest(content).into());
+        for (sent_log, mode, withheld, not_deleted) in [
+            (Some("old"), 0o644, None, 0),
+            (Some("older"), 0o644, Some(Obstacle::Log), 1),
+            (None, 0o644, Some(Obstacle::Log), 0),
+            (Some("old"), 0o444, Some(Obstacle::ReadOnly), 0),
+        ] {
+            let dir = tempfile::tempdir().unwrap();
+            let database = dir.path().join("a.db");
+            let log = dir.path().join("a.db-wal");
+            fs::write(&database, "old").unwrap();
+            fs::write(&log, "old").unwrap();
+            fs::set_permissions(&database, Permissions::from_mode(mode)).unwrap();
+            let mut sent = Items::from([("a.db".into(), item("old"))]);
+            sent.extend(sent_log.map(|content| ("a.db-wal".into(), item(content))));
+            let directory = Directory { host: dir.path().to_owned(), guest: "/".into() };
+            let report = Results::stage(archive(&[("a.db", None)]).as_slice(), &directory, sent).unwrap().apply();
+            assert_eq!(report.withheld.keys().next(), withheld.as_ref());
+            assert_eq!(report.not_deleted.len(), not_deleted);
+            assert_eq!(fs::read(&database).unwrap().is_empty(), withheld.is_none());
+            assert_eq!(log.exists(), sent_log != Some("old"));
+            assert_eq!(report.moved_to.is_some_and(|bin| bin.join("a.db-wal").exists()), !log.exists());
+        }
     }
 
     #[test]
