@@ -398,7 +398,8 @@ fn images_that_other_tools_push_run_as_pods() {
     };
     let spin =
         oci("Wasip1", json!({"Labels": {"com.fermyon.spin.lockedAppDigest": digest_of(application.as_bytes())}}));
-    let runwasi = oci("wasip1", json!({"Entrypoint": ["tool.wasm"], "Labels": {"containerd.runwasi.layers": "1"}}));
+    let runwasi =
+        oci("wasip1", json!({"Entrypoint": ["tool.wasm", "print"], "Labels": {"containerd.runwasi.layers": "1"}}));
     let artifact = json!({"created": "2026-01-01T00:00:00Z", "architecture": "wasm", "os": "wasip2",
         "layerDigests": [digest_of(&tool)], "component": {"exports": ["wasi:cli/run@0.2.0"], "imports": []}});
     let artifact = ("application/vnd.wasm.config.v0+json", artifact.to_string());
@@ -421,7 +422,7 @@ fn images_that_other_tools_push_run_as_pods() {
             "runwasi",
             runwasi,
             &[("application/vnd.bytecodealliance.wasm.component.layer.v0+wasm", &tool)],
-            &["print", "1"],
+            &["1"],
             "line 0\n".to_owned(),
         ),
         ("artifact", artifact, &[("application/wasm", &tool)], &["print", "2"], "line 0\nline 1\n".to_owned()),

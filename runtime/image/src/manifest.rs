@@ -26,6 +26,7 @@ pub(crate) const WASM_LAYERS: [&str; 4] = [
 ];
 /// The configuration of an image of files.
 pub(crate) const FILES_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
+const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 /// Its layers, as they are pushed here.
 pub(crate) const FILES_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 pub(crate) const GZIP_LAYER: &str = "application/vnd.oci.image.layer.v1.tar+gzip";
@@ -132,6 +133,11 @@ pub(crate) enum Content {
 }
 
 impl Manifest {
+    /// Whether the configuration can say how the program starts. That of an artifact cannot, nor can an empty one.
+    pub(crate) fn has_image_config(&self) -> bool {
+        [FILES_CONFIG, DOCKER_CONFIG].contains(&self.config.media_type.as_str()) && self.config.size > "{}".len() as u64
+    }
+
     /// Finds the program; an error says what the image holds instead.
     pub(crate) fn content(&self) -> Result<Content, String> {
         let layers = |kinds: &[&str]| -> Vec<Descriptor> {

@@ -21,7 +21,9 @@ use tokio::time::timeout;
 use crate::config::{Registries, full_name};
 use crate::credentials::{Credential, Keyring};
 use crate::download::Download;
-use crate::manifest::{Content, Descriptor, INDEX, Index, MANIFEST_ACCEPT, MANIFEST_BYTES_MAX, Manifest, digest_of};
+use crate::manifest::{
+    Content, Descriptor, INDEX, ImageConfig, Index, MANIFEST_ACCEPT, MANIFEST_BYTES_MAX, Manifest, digest_of,
+};
 use crate::reference::{InvalidReference, is_digest};
 use crate::remote::{Remote, Resource, body_excerpt};
 use crate::signature::{self, PAYLOAD_BYTES_MAX, PublicKey};
@@ -421,6 +423,10 @@ impl Pull<'_> {
     async fn parts(&mut self, manifest: &Manifest) -> Result<Parts, PullError> {
         let not_wasm = |found| PullError::NotWasm { name: self.name.to_owned(), found };
         match manifest.content().map_err(not_wasm)? {
+            Content::Bare(layer) if manifest.has_image_config() => {
+                let (_, defaults) = self.configuration::<ImageConfig>(&manifest.config).await?.start();
+                Ok(Parts { defaults, ..self.bare(layer).await? })
+            }
             Content::Bare(layer) => self.bare(layer).await,
             Content::Spin { programs, application, files } => self.application(&programs, application, files).await,
             Content::Files(layers) => self.unpacked(&manifest.config, &layers).await,
