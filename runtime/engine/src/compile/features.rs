@@ -29,7 +29,7 @@ const NAMES: &[(WasmFeatures, &str, &str)] = &[
         WasmFeatures::LEGACY_EXCEPTIONS,
         "legacy exceptions",
         "compile it with `-mllvm -wasm-use-legacy-eh=false`, or convert a module with \
-         `wasm-opt --enable-exception-handling --enable-reference-types --translate-to-exnref`",
+         `wasm-opt --all-features --translate-to-exnref`",
     ),
     (WasmFeatures::GC, "garbage collection", UPGRADE),
     (WasmFeatures::GC_TYPES, "garbage-collected references", UPGRADE),
