@@ -44,10 +44,4 @@ export default [
       ["fn main() {", '$& println!("cargo:rerun-if-changed=quickjs");'],
     ],
   },
-  {
-    reason:
-      "Streams spent time on traces for `NODE_DEBUG`, which threw when they were on.",
-    file: `${skeleton}/src/builtin/internal/streams/readable.js`,
-    replace: [[/^ +(?=debug\()/gm, "$&false && "]],
-  },
 ];

@@ -53,17 +53,36 @@ export default [
     ],
   },
   {
+    reason:
+      "In Node.js 22, `read()` returns all buffered bytes, not only the first chunk.",
+    test: "events.js",
+    file: "deno_node/polyfills/internal/streams/readable.js",
+    replace: [[/\/\/ Fast path for buffers\.[^}]*\}/, ""]],
+  },
+  {
+    reason:
+      "In Node.js 22, `pipeline` reports a closed destination to its callback. Throwing would end a server whose client has left.",
+    test: "events.js",
+    file: "deno_node/polyfills/internal/streams/pipeline.js",
+    replace: [["throw new ERR_STREAM_UNABLE_TO_PIPE();", ""]],
+  },
+  {
+    reason: "A stream presets the names of its events, which only helps V8.",
+    test: "events.js",
+    file: events,
+    replace: [
+      [
+        "if (this._events === undefined ||",
+        "$& !Object.hasOwn(this, '_eventsCount') ||",
+      ],
+    ],
+  },
+  {
     reason: "An `EventTarget` ignored the errors of its listeners.",
     test: "events.js",
     file: events,
     replace: [
       [/\/\/ Swallow errors.*/, "process.nextTick(() => { throw e; });"],
     ],
-  },
-  {
-    reason: "The error of an aborted stream lacked its cause.",
-    test: "events.js",
-    file: `${builtin}/internal/streams/add-abort-signal.js`,
-    replace: [[/undefined, \{ cause: signal\.reason \}/g, "signal.reason"]],
   },
 ];

@@ -53,7 +53,7 @@ export default [
   },
   {
     reason:
-      "Writes ignored their encoding, took any object for empty data, and lost the error of a stream. `cp` ignored its options.",
+      "Writes and `readdir` ignored their encoding. Writes took any object for empty data, and lost the error of a stream. `cp` ignored its options, and `watch` took no URL.",
     test: "files.js",
     file: `${builtin}/fs.js`,
     replace: [
@@ -68,6 +68,19 @@ export default [
         "$& opts.defaultEncoding = opts.encoding ?? opts.defaultEncoding;",
       ],
       [/if \(self\.autoClose\) self\.destroy\(\);(?=\s+cb\(err\))/g, ""],
+      [/(?<=_start\()filename(?=, !!opts)/, "resolvedPath"],
+      [
+        "return all;\n    }\n    if (opts.encoding === 'buffer')",
+        "return native.encodeNames(all, opts.encoding); } if (opts.encoding === 'buffer')",
+      ],
+      [
+        /(?<=\.from\(e\)\);\s+\}\s+return )entries/,
+        "native.encodeNames(entries, opts.encoding)",
+      ],
+      [
+        /(?<=\.from\(e\)\)\);\s+\} else \{\s+setImmediate\(cb, null, )result/,
+        "native.encodeNames(result, opts.encoding)",
+      ],
       [/function makeStatFsResult.*/, "$& throw unsupported('fs.statfs');"],
       [
         "copyFileSync(srcPath, destPath);",
@@ -136,6 +149,10 @@ export default [
       [
         /for \(let i = 0; i < bytesRead; i\+\+\) \{\s+buffer\[[^}]*\}/,
         "new Uint8Array(buffer.buffer, buffer.byteOffset, buffer.byteLength).set(src, offset); await turn();",
+      ],
+      [
+        /return entries;/,
+        "return native.encodeNames(entries, options?.encoding ?? options);",
       ],
       [/, autoClose: false/g, ""],
       [/^function pathToString.*/m, "$& validatePath(path);"],

@@ -89,6 +89,10 @@ export default [
         "path = process.getBuiltinModule('node:path').resolve(path) + (path.endsWith('/') ? '/' : '');",
       ],
       [
+        /function urlToHttpOptions\(url\) \{\s+const options = \{/,
+        "$& ...url,",
+      ],
+      [
         /options\.auth = url\.password[^;]*/,
         "options.auth = decodeURIComponent(url.username + ':' + url.password)",
       ],

@@ -44,37 +44,6 @@ export default [
     ],
   },
   {
-    reason: "`fetch` asks the module `stream` for the state of a web stream.",
-    test: "modules.js",
-    file: `${builtin}/internal/streams/utils.js`,
-    replace: [
-      [
-        "function isDisturbed(stream) {",
-        "$& if (stream?._readableStreamController) return stream._disturbed;",
-      ],
-      [
-        "function isErrored(stream) {",
-        "$& if (stream?._readableStreamController) return stream._state === 'errored';",
-      ],
-      [
-        "function isReadable(stream) {",
-        "$& if (stream?._readableStreamController) return stream._state === 'readable';",
-      ],
-    ],
-  },
-  {
-    reason: "The module `stream` did not export those functions.",
-    test: "modules.js",
-    file: `${builtin}/stream.js`,
-    replace: [
-      ["import { isDisturbed,", "$& isDestroyed, isReadable,"],
-      [
-        "Stream.isDisturbed = isDisturbed;",
-        "$& Object.assign(Stream, { isDestroyed, isErrored, isReadable, isWritable }); export { isDestroyed, isReadable, isWritable };",
-      ],
-    ],
-  },
-  {
     reason:
       "An `AbortSignal` was no `EventTarget`, and hid the errors of its listeners.",
     test: "modules.js",

@@ -17,7 +17,9 @@ type Failure = {
   dest?: string;
 };
 
-const [EISDIR, ENOENT] = [31, 44];
+const EFBIG = 22;
+const EISDIR = 31;
+const ENOENT = 44;
 const [O_DSYNC, O_SYNC, W_OK] = [0o10000, 0o4010000, 2];
 const [DIRECTORY, FILE, LINK] = [0o40000, 0o100000, 0o120000];
 
@@ -166,6 +168,9 @@ function close(fd: number): Failure | undefined {
 }
 
 function read(fd: number, length: number, position: Position): object {
+  // Near 2^63, the C library traps.
+  if (Number(position) > Number.MAX_SAFE_INTEGER)
+    return { error: failure(-EFBIG, "read") };
   const buffer = new Uint8Array(length);
   const bytesRead = system.read(fd, buffer, Number(position ?? -1));
   if (bytesRead >= 0)
@@ -239,7 +244,19 @@ function remove(
   return byPath(upstream.fs_rm, "rm")(path, !!recursive, !!force);
 }
 
+function encodeNames(
+  names: string[],
+  encoding?: BufferEncoding | "buffer",
+): (Buffer | string)[] {
+  if (typeof encoding !== "string" || encoding === "utf8") return names;
+  const all = names.map((name) => Buffer.from(name));
+  return encoding === "buffer"
+    ? all
+    : all.map((name) => name.toString(encoding));
+}
+
 export default {
+  encodeNames,
   fs_open: open,
   fs_close: close,
   fs_read: read,

@@ -11,7 +11,11 @@ const FOLDER = "deno_node/polyfills";
 const SCRIPT = /^\(function \(\) \{/m;
 
 /** The modules that are loaded only when a port uses them. */
-const LAZY = ["node:assert", "node:tls"];
+const LAZY = [
+  "ext:deno_node/internal/streams/duplexify.js",
+  "node:assert",
+  "node:tls",
+];
 
 /** Frequent calls of primordials. They become calls of methods, which an interpreter runs faster. */
 const FREQUENT =
@@ -30,12 +34,13 @@ const SUBSTITUTES = {
   "node:string_decoder": ["string_decoder.ts"],
   "/url": ["internal/url.ts", "ext:deno_web/00_url.js"],
   "/url_native": ["internal/idna.ts"],
-  "/internal/streams/utils": ["internal/streams/utils.js"],
+  "node:stream/web": ["stream/web.js"],
+  "ext:deno_node/stream.ts": ["node:stream"],
+  "ext:deno_node/stream/promises.js": ["node:stream/promises"],
   "/dhow/zlib": ["_zlib_binding.mjs"],
   "node:util": ["util.ts"],
   "/internal/util/inspect": ["internal/util/inspect.mjs"],
   "/internal/errors": ["internal/hide_stack_frames.ts"],
-  "/internal/streams/state": ["internal/streams/state.js"],
   "/internal/util": ["internal/util.mjs"],
   "/internal/util/debuglog": ["internal/util/debuglog.ts"],
   "/internal/util/types": ["internal/util/types.ts"],
@@ -43,6 +48,8 @@ const SUBSTITUTES = {
   "/dhow/deno/core": [
     "ext:core/mod.js",
     "ext:core/ops",
+    "ext:deno_web/03_abort_signal.js",
+    "ext:deno_web/09_file.js",
     "_next_tick.ts",
     "_util/os.ts",
     "assert.ts",
@@ -53,6 +60,7 @@ const SUBSTITUTES = {
     "ext:deno_telemetry/telemetry.ts",
     "ext:deno_telemetry/util.ts",
     "internal/async_hooks.ts",
+    "internal/event_target.mjs",
     "internal/http/address_override.js",
     "internal/process/active_resources.ts",
     "internal_binding/_libuv_winerror.ts",
@@ -83,6 +91,9 @@ const SUBSTITUTES = {
 export function addPorts(modules, sources, esbuild) {
   modules.set(`${PRIVATE}/blocklist`, {
     source: sources.edited("wasm-rquickjs/skeleton/src/builtin/net.js"),
+  });
+  modules.set(`${PRIVATE}/internal/streams/duplex`, {
+    source: `export { Duplex as default } from "node:stream";`,
   });
   // The loop also visits the modules that it adds.
   for (const module of modules.values())
@@ -127,6 +138,8 @@ function convert(file, sources, esbuild) {
     )
     // The traces for `NODE_DEBUG` cost time even while they are off.
     .replace(/^ +(?=debug\()/gm, "$&false && ")
+    // Streams read their flags all the time, and the engine finds a name faster than a symbol.
+    .replace(/(\?\.)?\[kState\]/g, (_, optional = ".") => `${optional}_flags`)
     .replace(/\b__bootstrap\b/g, () => load("ext:core/mod.js"))
     .replace(/core\.loadExtScript\(\s*"(.+?)"\s*\)/g, (_, specifier) =>
       load(specifier),
@@ -153,6 +166,8 @@ function resolve(specifier, sources) {
     SUBSTITUTES[it].includes(name),
   );
   if (substitute) return substitute.replace(/^\//, `${PRIVATE}/`);
+  if (name.startsWith("node:_stream_"))
+    return `${PREFIX}internal/streams/${name.slice("node:_stream_".length)}_esm.js`;
   if (!name.startsWith("node:_")) return specifier;
   const stem = name.slice("node:".length);
   return `${PREFIX}${stem}.${fs.existsSync(path.join(sources.folder, FOLDER, `${stem}.js`)) ? "js" : "ts"}`;

@@ -3,8 +3,9 @@
 const assert = require("node:assert/strict");
 const { createHash } = require("node:crypto");
 const EventEmitter = require("node:events");
-const { Readable } = require("node:stream");
+const { Readable, Writable } = require("node:stream");
 const { text } = require("node:stream/consumers");
+const { finished, pipeline } = require("node:stream/promises");
 const { dial, run, serve } = require("./support/sockets.js");
 
 const { once } = EventEmitter;
@@ -40,6 +41,50 @@ run({
       (await once(process, "uncaughtException"))[0].message,
       "failed",
     );
+  },
+
+  async "`read` returns all bytes"() {
+    const stream = new Readable({ read() {} });
+    stream.push("a");
+    stream.push("b");
+    assert.equal(`${stream.read()}`, "ab");
+    // Node.js itself lists unused names, depending on its version.
+    if (process.platform === "wasi")
+      assert.deepEqual(stream.on("end", assert.fail).eventNames(), ["end"]);
+  },
+
+  async "a destroyed stream does not finish, and fails a pipeline"() {
+    const stream = new Writable({ write: (_, __, done) => done() });
+    stream.on("finish", assert.fail).end().destroy();
+    await once(stream, "close");
+    const gone = new Writable().destroy();
+    await once(gone, "close");
+    await assert.rejects(pipeline(Readable.from(["a"]), gone), {
+      code: "ERR_STREAM_PREMATURE_CLOSE",
+    });
+  },
+
+  async "an operator reports the error of its stream, and releases it"() {
+    const failing = Readable.from([1, 2, 3]);
+    await assert.rejects(
+      failing.map(() => failing.emit("error", new Error("failed"))).toArray(),
+      /failed/,
+    );
+    const found = Readable.from([1, 2, 3]);
+    assert.ok(await found.some((it) => it === 1));
+    await new Promise(setImmediate);
+    assert.ok(found.destroyed);
+  },
+
+  async "`finished` follows a web stream"() {
+    const stream = new ReadableStream();
+    const ended = finished(stream);
+    stream.cancel();
+    await ended;
+    const broken = new WritableStream({
+      start: () => Promise.reject(new Error("failed")),
+    });
+    await assert.rejects(finished(broken), /failed/);
   },
 
   async "a hash becomes a stream when it is used as one"() {

@@ -62,6 +62,21 @@ async function main() {
     filter: (file) => !file.endsWith("secret"),
   });
   assert.deepEqual(fs.readdirSync("copy"), ["b"]);
+  assert.deepEqual(fs.readdirSync("copy", "hex"), ["62"]);
+  assert.deepEqual(
+    fs.readdirSync("copy", { encoding: "latin1", recursive: true }),
+    ["b"],
+  );
+  assert.deepEqual(await fs.promises.readdir("copy", "buffer"), [
+    Buffer.from("b"),
+  ]);
+  assert.deepEqual(
+    await new Promise((done) =>
+      fs.readdir("copy", "hex", (_, names) => done(names)),
+    ),
+    ["62"],
+  );
+  fs.watch(pathToFileURL("copy")).close();
 
   fs.mkdirSync("copy/inner/.", { recursive: true });
   fs.symlinkSync(`${folder}/copy/inner`, "inner");

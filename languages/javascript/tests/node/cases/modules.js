@@ -34,6 +34,13 @@ const CASES = [
     "a.example*.b.example",
   ],
   [() => url.urlToHttpOptions(new URL("http://u:%40@a")).auth, "u:@"],
+  [
+    () =>
+      url.urlToHttpOptions(
+        Object.assign(new URL("http://a"), { method: "PUT" }),
+      ).method,
+    "PUT",
+  ],
   [() => new URL("a"), "ERR_INVALID_URL"],
   [() => new URL("http://a/?#").search, ""],
   [() => `${new URLSearchParams("a=%ff%00")}`, "a=%EF%BF%BD%00"],

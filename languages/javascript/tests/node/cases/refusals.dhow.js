@@ -26,6 +26,13 @@ assert.throws(() => require("node:child_process").execSync("echo"), {
   hint: /no child processes/,
 });
 
+const fs = require("node:fs");
+assert.throws(
+  () =>
+    fs.readSync(fs.openSync(__filename), Buffer.alloc(1), 0, 1, 2n ** 63n - 2n),
+  { code: "EFBIG" },
+);
+
 // The Pod's limit.
 assert.equal(require("node:os").totalmem(), 256 << 20);
 assert.equal(process.constrainedMemory(), 256 << 20);

@@ -226,6 +226,22 @@ async function requests() {
   await assert.rejects(once(https.get({ ...options, ca: [] }), "response"), {
     code: "UNABLE_TO_VERIFY_LEAF_SIGNATURE",
   });
+  const signal = AbortSignal.abort();
+  await assert.rejects(
+    once(tls.connect({ ...options, signal }), "secureConnect"),
+    { name: "AbortError" },
+  );
+  server.close();
+}
+
+async function pausedServer() {
+  const server = tls.createServer({ ...good, pauseOnConnect: true });
+  const client = tls
+    .connect({ ...(await listen(server)), rejectUnauthorized: false })
+    .on("error", () => {});
+  const [socket] = await once(server, "secureConnection");
+  assert.ok(socket.isPaused());
+  for (const it of [socket, client]) it.destroy();
   server.close();
 }
 
@@ -246,7 +262,14 @@ async function otherServers() {
 }
 
 (async () => {
-  for (const test of [names, verification, upgrade, requests, otherServers])
+  for (const test of [
+    names,
+    verification,
+    upgrade,
+    requests,
+    pausedServer,
+    otherServers,
+  ])
     await test();
   console.log("ok");
 })();

@@ -2,9 +2,14 @@
 
 import process from "node:process";
 import { clearTimeout, setInterval, setTimeout } from "node:timers";
+import { builtin } from "../builtin.js";
 import { getContext, setContext } from "../native/engine.js";
 
 export { clearTimeout, setImmediate } from "node:timers";
+export {
+  AbortController,
+  AbortSignal,
+} from "__wasm_rquickjs_builtin/abort_controller";
 export { getTimerDuration } from "__wasm_rquickjs_builtin/internal/timers";
 export { primordials } from "./primordials.js";
 
@@ -24,8 +29,10 @@ export const core = {
   createSystemInterval: (callback: () => void, ms: number) =>
     setInterval(callback, ms).unref(),
   cancelTimer: clearTimeout,
+  /** The build resolves all other calls. */
+  loadExtScript: builtin,
   createLazyLoader: (name: string) => () => ({
-    default: process.getBuiltinModule(name),
+    default: process.getBuiltinModule(name) ?? builtin(name),
   }),
 };
 
@@ -40,6 +47,10 @@ export function op_get_env_no_permission_check(
   name: string,
 ): string | undefined {
   return process.env[name];
+}
+
+export function isBlob(value: unknown): boolean {
+  return value instanceof Blob;
 }
 
 /** The Pod's network decides which hosts a program may reach. */

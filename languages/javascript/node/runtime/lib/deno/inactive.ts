@@ -21,6 +21,8 @@ export const applyAddressOverride = () => ({ mode: "none" });
 export const SERVER_KIND_NODE_HTTP2 = undefined;
 export const otelState = {};
 export const kPermTokenSink = Symbol("permission");
+export const kResistStopPropagation = Symbol("resist");
+export const kWeakHandler = Symbol("weak");
 export const ownerSymbol = Symbol("owner_symbol");
 export const asyncIdSymbol = Symbol("async_id_symbol");
 export const symbols = { async_id_symbol: asyncIdSymbol };

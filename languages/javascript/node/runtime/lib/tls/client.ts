@@ -24,7 +24,7 @@ export function connect(...values: unknown[]): TLSSocket {
   if (typeof listener === "function")
     socket.once("secureConnect", listener as () => void);
   socket.on("secure", () => judge(socket, options));
-  if (!options.socket) {
+  if (!options.socket && !socket.destroyed) {
     if (options.timeout) socket.setTimeout(options.timeout);
     socket.connect(options as net.SocketConnectOpts);
   }

@@ -83,6 +83,7 @@ function accept(
         return void socket.destroy(error);
     }
     isAccepted = true;
+    if (options.pauseOnConnect) socket.pause();
     server.emit("secureConnection", socket);
   });
 }

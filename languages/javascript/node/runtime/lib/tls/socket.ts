@@ -1,7 +1,7 @@
 // TLS over any stream. A listener of `secure` judges the peer, and no data passes before it has run.
 
 import net from "node:net";
-import type { Duplex } from "node:stream";
+import { addAbortSignal, type Duplex } from "node:stream";
 import type {
   ConnectionOptions,
   DetailedPeerCertificate,
@@ -52,7 +52,6 @@ export class TLSSocket extends Layer {
     super(transport ?? new net.Socket(), {
       allowHalfOpen: (transport ?? options).allowHalfOpen,
       highWaterMark,
-      signal,
     } as Options);
     this.#context = context;
     this.#settings = {
@@ -69,6 +68,8 @@ export class TLSSocket extends Layer {
     this.transport.on("close", () => this.#hasEnded || this.destroy());
     // The package `http2-wrapper`, which `got` uses, reads this when it is loaded.
     if (!this._parent) this._handle = { _parentWrap: transport };
+    // An aborted signal destroys the socket at once, so its fields must exist.
+    if (signal) addAbortSignal(signal, this);
     if (options.isServer) this._start();
   }
 

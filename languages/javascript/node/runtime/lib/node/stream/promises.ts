@@ -1,0 +1,4 @@
+import Stream from "node:stream";
+
+export const { finished, pipeline } = Stream.promises;
+export default Stream.promises;
