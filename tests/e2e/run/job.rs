@@ -1,7 +1,7 @@
 //! Tests `dhow run --job`, as a user who may only edit one namespace.
 
 use crate::harness::{Cluster, eventually, text};
-use crate::printer::{apply, create_namespace};
+use crate::printer::apply;
 use dhow_testing::{ChildExt as _, CommandExt as _, Process};
 use serde_json::json;
 use std::fs;
@@ -113,7 +113,8 @@ fn edit_on_both_sides(folder: &Path, mut command: Command) {
 
 fn add_editor(cluster: &Cluster) {
     let group = "rbac.authorization.k8s.io";
-    create_namespace(cluster, "team");
+    let metadata = json!({"name": "team", "labels": {"pod-security.kubernetes.io/enforce": "restricted"}});
+    apply(cluster, &json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}));
     let binding = json!({
         "apiVersion": format!("{group}/v1"), "kind": "RoleBinding", "metadata": {"namespace": "team", "name": "edit"},
         "roleRef": {"apiGroup": group, "kind": "ClusterRole", "name": "edit"},

@@ -118,9 +118,14 @@ impl Job {
             let literal = |(name, value): (&String, &String)| json!({"name": name, "value": value.replace('$', "$$")});
             container["env"] = self.env.iter().map(literal).collect();
         }
+        // The level `restricted` of Pod Security requires these, and every Wasm container meets them.
+        container["securityContext"] = json!({
+            "allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"]},
+            "runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"},
+        });
         // A write outside the folder has to fail, because its file would be lost.
         if self.folder.as_deref() != Some(Path::new("/")) {
-            container["securityContext"] = json!({"readOnlyRootFilesystem": true});
+            container["securityContext"]["readOnlyRootFilesystem"] = json!(true);
         }
         let mut pod = json!({
             "restartPolicy": "Never", "terminationGracePeriodSeconds": 1,

@@ -37,7 +37,10 @@ fn the_tool_sees_the_folder_where_wasmtime_puts_it() {
             assert_eq!(container["args"], Tree::Null);
             let mounts = container["volumeMounts"].as_array().unwrap().iter();
             let paths = mounts.map(|mount| mount["mountPath"].as_str().unwrap());
-            paths.chain(container.get("securityContext").map(|_| "read-only")).collect::<Vec<_>>().join(" ")
+            paths
+                .chain(container["securityContext"].get("readOnlyRootFilesystem").map(|_| "read-only"))
+                .collect::<Vec<_>>()
+                .join(" ")
         });
         assert_eq!(found, expected, "{directory:?} {program} {volume:?}");
     }
