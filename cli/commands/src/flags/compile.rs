@@ -5,8 +5,8 @@ use dhow_engine::{CompileLimits, Compiler, Worker};
 
 #[derive(Default, clap::Args)]
 pub(crate) struct CompileArgs {
-    /// The memory that compiling one program may use, such as 6Gi [default: 64 times the program's size, at least 2Gi,
-    /// and at most the machine's memory]
+    /// The memory that compiling one program may use, such as 6Gi [default: 2Gi or, for a large program, more, up
+    /// to the machine's memory]
     #[arg(long, value_name = "SIZE", value_parser = memory_bytes)]
     compile_memory: Option<u64>,
     /// The time that compiling a program of up to 32 MiB may take; larger programs get more in proportion [default: 5m]

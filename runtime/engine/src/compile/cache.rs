@@ -258,7 +258,7 @@ impl Cache {
         match linked {
             Ok(linked) => Ok(Some(linked)),
             // Optimizing would take about as much memory, and more time.
-            Err(error @ (LoadError::TooCostly { .. } | LoadError::TimedOut { .. })) => {
+            Err(error @ (LoadError::TooCostly { .. } | LoadError::TimedOut { .. } | LoadError::Failed { .. })) => {
                 self.note_refusal(digest, &error);
                 Err(error)
             }

@@ -11,6 +11,8 @@ const BASIC_BYTES: u64 = 32 << 20;
 /// The resident memory of a compiler for each byte of function bodies, and for each byte of the file.
 const MEMORY_PER_CODE_BYTE: u64 = 32;
 const MEMORY_PER_FILE_BYTE: u64 = 2;
+/// The least resident memory for each function, however small.
+const MEMORY_PER_FUNCTION: u64 = 8 << 10;
 /// What each function adds to a program's size. The compiler keeps up to 12 KiB for even a small function, and GHC
 /// makes very many: Pandoc has 595,000 in 54 MiB.
 const BYTES_PER_FUNCTION: u64 = 256;
@@ -93,7 +95,7 @@ impl Budget {
         let bytes = program.metadata()?.len();
         let code = code_of(program, bytes);
         let for_functions = code.functions * BYTES_PER_FUNCTION;
-        let for_code = code.bytes.saturating_mul(MEMORY_PER_CODE_BYTE);
+        let for_code = code.bytes.saturating_mul(MEMORY_PER_CODE_BYTE).max(code.functions * MEMORY_PER_FUNCTION);
         let estimate_bytes = for_code.saturating_add(bytes.saturating_mul(MEMORY_PER_FILE_BYTE));
         Ok(Self { limits: limits.for_size(bytes + for_functions), estimate_bytes })
     }
@@ -102,6 +104,11 @@ impl Budget {
     pub(crate) fn is_hopeless(&self) -> bool {
         self.estimate_bytes / 2 > self.limits.memory_bytes
     }
+}
+
+/// Whether a program gets more than the basic limits. Blocks.
+pub(crate) fn has_raised_limits(program: &File, file_bytes: u64) -> bool {
+    file_bytes + code_of(program, file_bytes).functions * BYTES_PER_FUNCTION > BASIC_BYTES
 }
 
 /// The function bodies of a program.
@@ -208,6 +215,8 @@ mod tests {
         file.set_len(4 << 20).unwrap();
         let budget = Budget::of(&file, CompileLimits::default()).unwrap();
         assert_eq!(budget.limits.memory_bytes >> 20, 8448);
+        assert_eq!(budget.estimate_bytes >> 20, 4104);
+        assert!(has_raised_limits(&file, 3 << 20));
     }
 
     #[test]

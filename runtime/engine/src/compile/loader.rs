@@ -209,8 +209,7 @@ impl Loader {
             return Err(LoadError::NoCompiler);
         }
         self.blocking(source, |cache, source| cache.compiler().admit(&source.wasm)).await?;
-        let file = tokio::fs::metadata(&source.wasm).await;
-        let size = Size::of(file.map_err(|error| LoadError::Io { path: source.wasm.clone(), source: error })?.len());
+        let size = self.blocking(source, |_, source| Size::of(&source.wasm)).await?;
         let _turn = tokio::select! {
             biased;
             turn = self.queue.turn(&source.namespace, size, || slot.progress.report(CompileStage::Queued)) => turn,

@@ -265,9 +265,16 @@ fn judge(end: &ChildEnd, budget: Budget) -> Result<EngineFamily, LoadError> {
         (Some(CompileReport::Compile(detail)), ..) if out_of_memory(&detail) => Err(too_large(budget)),
         (Some(CompileReport::Compile(detail)), ..) => Err(LoadError::Compile { detail }),
         (_, Some(CODE_LOW_MEMORY), _) if budget.estimate_bytes > memory_bytes => Err(too_large(budget)),
+        // The limit can be all of the node's memory, which the compiler never gets.
+        (_, Some(CODE_LOW_MEMORY), _) if *peak_bytes > memory_bytes / 3 * 2 => {
+            costly(format!("the {} MiB of memory that the compiler could get", peak_bytes >> 20))
+        }
         (Some(CompileReport::Failed(why)), Some(CODE_LOW_MEMORY), _) => {
-            let needs_mib = budget.estimate_bytes.max(*peak_bytes) >> 20;
-            Err(LoadError::Failed { why: format!("that takes about {needs_mib} MiB of memory, but {why}") })
+            let needs = match budget.estimate_bytes {
+                estimate if estimate > *peak_bytes => format!("about {} MiB", estimate >> 20),
+                _ => format!("more than {} MiB", peak_bytes >> 20),
+            };
+            Err(LoadError::Failed { why: format!("that takes {needs} of memory, but {why}") })
         }
         (Some(CompileReport::Failed(why)), ..) => Err(LoadError::Failed { why }),
         // On one thread, the clock runs out just before the processor time does.
@@ -394,6 +401,8 @@ mod tests {
             (CODE_TIME, 65, 40, "more than 64 MiB of memory to compile"),
             (CODE_TIME, 65, 90, "more than the compiler's 64 MiB of memory (about 90 MiB) to compile"),
             (CODE_LOW_MEMORY, 50, 90, "more than the compiler's 64 MiB of memory (about 90 MiB) to compile"),
+            (CODE_LOW_MEMORY, 50, 40, "more than the 50 MiB of memory that the compiler could get to compile"),
+            (CODE_LOW_MEMORY, 30, 20, "that takes more than 30 MiB of memory, but little is free"),
             (CODE_LOW_MEMORY, 20, 40, "that takes about 40 MiB of memory, but little is free"),
         ] {
             let status = ExitStatus::from_raw(code << 8);

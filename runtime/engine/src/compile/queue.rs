@@ -3,6 +3,8 @@
 //! Small and large programs have separate lanes, so a small one never waits for a large one. Optimization of a program
 //! that already runs happens only while both lanes are empty, and is canceled as soon as a first compile arrives.
 
+use std::fs::File;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -10,6 +12,9 @@ use std::time::Duration;
 use dhow_tasks::{Share, Shares};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
+
+use crate::compile::limits::has_raised_limits;
+use crate::compile::program::LoadError;
 
 /// The file size from which a program is large. Optimizing takes about one processor second for each MiB.
 const LARGE_PROGRAM_BYTES: u64 = 2 << 20;
@@ -24,8 +29,13 @@ pub(crate) enum Size {
 }
 
 impl Size {
-    pub(crate) fn of(bytes: u64) -> Self {
-        if bytes < LARGE_PROGRAM_BYTES { Self::Small } else { Self::Large }
+    /// Reads the headers of a program's sections. Blocks.
+    pub(crate) fn of(wasm: &Path) -> Result<Self, LoadError> {
+        let failed = |source| LoadError::Io { path: wasm.to_owned(), source };
+        let file = File::open(wasm).map_err(failed)?;
+        let bytes = file.metadata().map_err(failed)?.len();
+        let is_large = bytes >= LARGE_PROGRAM_BYTES || has_raised_limits(&file, bytes);
+        Ok(if is_large { Self::Large } else { Self::Small })
     }
 }
 

@@ -95,7 +95,7 @@ impl Loader {
             return Ok(());
         }
         // The file of linked containers goes with the Pod that linked them. The other version links them again.
-        let Ok(file) = tokio::fs::metadata(&source.wasm).await else { return Ok(()) };
+        let Ok(size) = self.blocking(&source, |_, source| Size::of(&source.wasm)).await else { return Ok(()) };
         let unnamed = self.cache.unnamed("other-version");
         let to = unnamed.clone();
         let family = match self.cache.compiler() {
@@ -105,7 +105,7 @@ impl Loader {
                 family_of(remote.fetch(request).await)?
             }
             Compiler::Worker(own) => {
-                let _turn = self.queue.turn(&source.namespace, Size::of(file.len()), || {}).await;
+                let _turn = self.queue.turn(&source.namespace, size, || {}).await;
                 let worker = Worker { program: binary, ..own.clone() };
                 let target = needs.of(self.cache.codes()[0]).target.clone();
                 self.blocking(&source, move |_, source| worker.compile(&source.wasm, &to, &target)).await?
