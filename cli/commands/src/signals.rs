@@ -29,6 +29,7 @@ pub(crate) fn stop_signal() -> impl Future<Output = std::io::Result<StopSignal>>
 }
 
 /// Resolves at SIGHUP, which it catches from the call on. It never does if that signal is ignored, as under `nohup`.
+#[cfg(feature = "control")]
 pub(crate) fn hangup() -> impl Future<Output = ()> {
     // SAFETY: all zeros are a valid `sigaction`, and without a new action the call only fills it.
     let is_ignored = unsafe {

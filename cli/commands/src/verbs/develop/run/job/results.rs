@@ -60,6 +60,9 @@ impl Results {
             };
             results.returned.insert(path, item);
         }
+        // The container's devices hide the files of their names, which the tool has therefore not deleted.
+        let is_device = |path: &Path| directory.guest.join(path).parent() == Some(Path::new("/dev"));
+        results.sent.retain(|path, _| !is_device(path) || results.returned.contains_key(path));
         Ok(results)
     }
 
