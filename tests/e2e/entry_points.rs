@@ -100,6 +100,7 @@ fn a_command_runs_the_function_that_it_names() {
     let cases = [
         ("module", "module:1", "/app.wasm#other", r#""exitCode":7"#),
         ("component", "component:1", "/app.wasm#other", r#""exitCode":0"#),
+        ("missing", "module:1", "/files/othr.wasm", r#""exitCode":1"#),
         ("typo", "module:1", "/app.wasm#ohter", "exports no function `ohter`"),
         ("file", "module:1", "/files/other.wasm", "which is not the image's program"),
     ];
@@ -116,6 +117,13 @@ fn a_command_runs_the_function_that_it_names() {
     for (name, .., expected) in cases {
         wait_for(&cluster, &["get", "pod", name, "-o", "jsonpath={.status.containerStatuses[0].state}"], expected);
     }
+    wait_for_event(&cluster, "has no file `/files/othr.wasm`");
+
+    cluster.dhow(&["push", "tests/guests/tool.wasm", "tool:1"]);
+    let probe = json!({"periodSeconds": 1, "exec": {"command": ["/app.wasm#run", "env"]}});
+    let container = json!({"image": "tool:1", "args": ["sleep"], "readinessProbe": probe});
+    apply(&cluster, "probed", json!({"spec": {"containers": [container]}}));
+    wait_for(&cluster, &["get", "pod", "probed", "-o", "jsonpath={.status.containerStatuses[0].ready}"], "true");
 }
 
 #[test]

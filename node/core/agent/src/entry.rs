@@ -58,16 +58,19 @@ impl Notice {
 const REBUILD: &str = "build an HTTP handler or a command that exports `wasi:cli/run`, as Python and JavaScript projects \
                        with `[app]` in `dhow.toml` do";
 /// The names by which a `command` can mean the ordinary entry point.
-const ORDINARY: [&str; 2] = ["_start", "run"];
+pub const ORDINARY: [&str; 2] = ["_start", "run"];
 
 /// Returns the first word of a container's `command` as its program and, if it is `FILE#FUNCTION`, its function.
 pub fn named(container: &Container) -> Option<(&str, Option<&str>)> {
     container.command.as_ref()?.first().map(|word| split(word))
 }
 
-/// Splits a word of the form `FILE#FUNCTION`, as runwasi does.
+/// Splits a word of the form `FILE#FUNCTION`, as runwasi does. Unless it follows `.wasm`, a `#` that no name follows is
+/// part of the file's name, as in `/opt/c#/tool`.
 pub fn split(word: &str) -> (&str, Option<&str>) {
-    match word.split_once('#') {
+    let is_name = |text: &str| text.starts_with(|c: char| c.is_alphabetic() || c == '_') && !text.contains('/');
+    let mut splits = word.match_indices('#').map(|(at, mark)| (&word[..at], &word[at + mark.len()..]));
+    match splits.find(|(file, function)| file.ends_with(".wasm") || is_name(function)) {
         Some((file, function)) if !word.contains(char::is_whitespace) => (file, Some(function)),
         _ => (word, None),
     }
@@ -75,7 +78,7 @@ pub fn split(word: &str) -> (&str, Option<&str>) {
 
 /// Whether the `command` names the program itself. Manifests for containerd's Wasm shims do, because containerd
 /// requires a command.
-pub(crate) fn names_program(container: &Container) -> bool {
+fn names_program(container: &Container) -> bool {
     named(container).is_some_and(|(file, _)| file == "/" || file.ends_with(".wasm"))
 }
 
@@ -104,7 +107,12 @@ pub fn choose<'a>(
         }
         _ => {}
     }
-    let asks_for_main = named(container).is_some() && (must_complete || !names_program(container));
+    let asks_for_main = match named(container) {
+        None => false,
+        // `_start` is also what runwasi calls a handler's entry point.
+        Some((_, Some(function))) if can_run || function != "_start" => true,
+        Some(_) => must_complete || !names_program(container),
+    };
     if exports == Exports::OnlyCommand || (asks_for_main && can_run) {
         return Ok((Entry::RunCommand, None));
     }
@@ -145,7 +153,7 @@ fn unused_run(pod: &Pod, container: &str, exports: Exports) -> Option<Notice> {
             "To run it in one instance with the handler, as wasmCloud runs a service, set the Pod annotation \
              `{RUN_BESIDE_HANDLER}` to \"true\". \"false\" turns this event off"
         ),
-        Exports::AlsoCommand => format!("A `command` runs it instead of the handler. {needs}"),
+        Exports::AlsoCommand => format!("`command: [\"/app.wasm#run\"]` runs it instead of the handler. {needs}"),
         Exports::EventsAndRun => needs,
     };
     // Some toolchains add `run` to every program, and projects with `[app]` have it for their Jobs.
@@ -186,6 +194,10 @@ mod tests {
             ("ReplicaSet", &["/"], OnlyHandlers, "Serve"),
             ("ReplicaSet", &["/app.wasm"], AlsoCommand, "Serve Normal RunNotCalled"),
             ("ReplicaSet", &["/app.wasm#_start"], OnlyHandlers, "Serve"),
+            ("ReplicaSet", &["/app.wasm#_start"], AlsoCommand, "RunCommand"),
+            ("ReplicaSet", &["/app.wasm#run"], AlsoCommand, "RunCommand"),
+            ("ReplicaSet", &["/app.wasm#run"], Service, "RunCommand"),
+            ("ReplicaSet", &["/app.wasm#run"], OnlyHandlers, "Serve Warning CommandIgnored"),
             ("ReplicaSet", &["/app.wasm#other"], OnlyHandlers, "Call(\"other\")"),
             ("ReplicaSet", &["/app.wasm#typo"], OnlyHandlers, "Serve Warning CommandIgnored"),
             ("ReplicaSet", &["/app.wasm#typo"], AlsoCommand, "Refuse"),
@@ -202,6 +214,12 @@ mod tests {
             ("Job", &["/app.wasm#run"], OnlyCommand, "RunCommand"),
             ("Job", &["/app.wasm#typo"], OnlyCommand, "Refuse"),
             ("Job", &["/app.wasm#"], OnlyCommand, "Refuse"),
+            ("Job", &["/opt/c#/tool"], OnlyCommand, "RunCommand"),
+            ("Job", &["/opt/c#/app.wasm#other"], OnlyCommand, "Call(\"other\")"),
+            ("Job", &["c#"], OnlyCommand, "RunCommand"),
+            ("Job", &["job#1"], OnlyCommand, "RunCommand"),
+            ("Job", &["app#other"], OnlyCommand, "Call(\"other\")"),
+            ("Job", &["/app.wasm#wasi:cli/run"], OnlyCommand, "Refuse"),
             ("Job", &["tool # a comment"], OnlyCommand, "RunCommand"),
             ("Job", &["python"], OnlyHandlers, "Refuse"),
             ("Job", &[], AlsoCommand, "Serve Warning NeverCompletes"),

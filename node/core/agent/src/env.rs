@@ -297,6 +297,17 @@ pub fn environment(
     Ok(env.all)
 }
 
+/// Whether the container's `env` or `envFrom` names a variable, as opposed to one that the node adds.
+pub fn declares(container: &Container, objects: &Objects, name: &str) -> bool {
+    let in_source = container.env_from.iter().flatten().any(|source| {
+        let config_map = source.config_map_ref.as_ref().and_then(|it| objects.config_maps.get(&it.name));
+        let secret = source.secret_ref.as_ref().and_then(|it| objects.secrets.get(&it.name));
+        let key = name.strip_prefix(source.prefix.as_deref().unwrap_or_default());
+        key.is_some_and(|key| config_map.into_iter().chain(secret).any(|entries| entries.data.contains_key(key)))
+    });
+    in_source || container.env.iter().flatten().any(|variable| variable.name == name)
+}
+
 /// Returns the memory that an environment takes.
 pub fn bytes(env: &[(String, String)]) -> usize {
     env.iter().map(|(name, value)| VARIABLE_BYTES + name.len() + value.len()).sum()

@@ -1,5 +1,7 @@
 //! Interprets the settings of containerd's Wasm shims, those of Spin and runwasi, in a Pod's manifest.
 
+use std::collections::BTreeSet;
+
 use dhow_runtime_contract::{HTTP_PORT_DEFAULT, SpinComponent};
 use dhow_spin::VARIABLE_PREFIX;
 
@@ -40,17 +42,19 @@ pub fn is_for_spin(pod: &Pod, container: &Container) -> bool {
     class.split(['-', '.']).any(|word| word == "spin") || entry::named(container).is_some_and(|(file, _)| file == "/")
 }
 
-/// Returns the ports of an HTTP handler, and a warning if they differ from the address in its environment.
-pub fn http_ports(pod: &Pod, container: &Container, env: &Env) -> (Vec<u16>, Option<Notice>) {
+/// Returns the ports of an HTTP handler, and warnings if they are not those that a shim would give it.
+pub fn http_ports(pod: &Pod, container: &Container, env: &Env) -> (Vec<u16>, Vec<Notice>) {
     let address = ADDRESSES.into_iter().find_map(|name| Some((name, value(env, name)?)));
     let wanted = address.and_then(|(_, address)| port_of(address));
-    let mut ports: Vec<u16> = spec::tcp_ports(container).collect();
-    if ports.is_empty() {
-        ports = implied_ports(pod, container, wanted);
-    }
+    let declared: Vec<u16> = spec::tcp_ports(container).collect();
+    let is_implied = declared.is_empty();
+    let (ports, conflict) = if is_implied { implied_ports(pod, container, wanted) } else { (declared, None) };
     let warning = address.and_then(|(name, address)| {
         let why = match wanted {
             None => "it is not of the form `0.0.0.0:PORT`".to_owned(),
+            Some(port) if !ports.contains(&port) && is_implied => {
+                format!("another container declares port {port}, so the handler is served on port {}", ports[0])
+            }
             Some(port) if !ports.contains(&port) => {
                 format!("the handler is served on port {}; declare {port} as a `containerPort`", ports[0])
             }
@@ -61,35 +65,55 @@ pub fn http_ports(pod: &Pod, container: &Container, env: &Env) -> (Vec<u16>, Opt
         };
         Some(ignored(container, name, &why))
     });
-    (ports, warning)
+    (ports, warning.into_iter().chain(conflict).collect())
 }
 
-/// Returns the shim's port, and the default port, for which earlier releases made users change their Services. Neither
-/// is taken from another container.
-fn implied_ports(pod: &Pod, container: &Container, wanted: Option<u16>) -> Vec<u16> {
-    let mut taken = Vec::new();
-    for other in eviction::containers(pod).filter(|other| other.name != container.name) {
-        let declared: Vec<u16> = spec::tcp_ports(other).collect();
-        if declared.is_empty() {
-            let addresses = other.env.iter().flatten().filter(|it| ADDRESSES.contains(&it.name.as_str()));
-            taken.extend(addresses.filter_map(|it| port_of(it.value.as_deref()?)));
-            // A second handler has an address so that the first one can have the default.
-            let has_class = pod.spec.as_ref().is_some_and(|spec| spec.runtime_class_name.is_some());
-            if wanted.is_some() && (has_class || entry::names_program(other)) {
-                taken.push(HTTP_PORT_DEFAULT);
-            }
+/// Returns the shim's port, and the default port, for which earlier releases made users change their Services. The
+/// manifest does not say whether another container is a handler or which ports it opens, so where that matters, the
+/// handler gets what those releases gave it, and a warning.
+fn implied_ports(pod: &Pod, container: &Container, wanted: Option<u16>) -> (Vec<u16>, Option<Notice>) {
+    let mut declared = Vec::new();
+    let mut addressed = Vec::new();
+    let mut unknown = None;
+    // Another handler that gets the default port besides its address.
+    let mut rival = None;
+    let mut is_earlier = true;
+    for other in eviction::containers(pod) {
+        if other.name == container.name {
+            is_earlier = false;
+        } else if spec::tcp_ports(other).next().is_some() {
+            declared.extend(spec::tcp_ports(other));
+        } else if let Some(port) = literal_port(other).filter(|port| Some(*port) != wanted) {
+            addressed.push(port);
+            rival = rival.or((is_earlier || wanted.is_none()).then_some(&other.name));
+        } else {
+            unknown = unknown.or(Some(&other.name));
         }
-        taken.extend(declared);
     }
-    let of_spin = (wanted.is_none() && is_for_spin(pod, container)).then_some(SPIN_PORT);
-    let defaults = of_spin.into_iter().chain([HTTP_PORT_DEFAULT]).filter(|port| !taken.contains(port));
-    let mut ports: Vec<u16> = wanted.into_iter().chain(defaults).collect();
+    let is_free = |port: &u16| !declared.contains(port) && !addressed.contains(port);
+    let of_spin = Some(SPIN_PORT).filter(|port| wanted.is_none() && is_for_spin(pod, container) && is_free(port));
+    let own = wanted.filter(|port| !declared.contains(port)).or(of_spin.filter(|_| unknown.is_none()));
+    // A handler without another port then fails if the default is in use, and names the conflict.
+    let has_default = own.is_none() || (rival.is_none() && is_free(&HTTP_PORT_DEFAULT));
+    let mut ports: Vec<u16> = own.into_iter().chain(has_default.then_some(HTTP_PORT_DEFAULT)).collect();
     ports.dedup();
-    if ports.is_empty() {
-        // The container then fails, and names the conflict.
-        ports.push(HTTP_PORT_DEFAULT);
-    }
-    ports
+    let why = match (own, of_spin.and(unknown), rival) {
+        (None, Some(other), _) => format!("and not on port {SPIN_PORT}, which container \"{other}\" may open"),
+        (None, None, Some(other)) => format!("which container \"{other}\" also gets if it is a handler"),
+        _ => return (ports, None),
+    };
+    let message = format!(
+        "Container \"{}\" is served on port {HTTP_PORT_DEFAULT}, {why}; declare the `containerPort` of each container \
+         that listens",
+        container.name
+    );
+    (ports, Some(Notice::warning("SettingIgnored", message)))
+}
+
+/// Returns the port of an address variable whose value is in the manifest.
+fn literal_port(container: &Container) -> Option<u16> {
+    let find = |name: &str| container.env.iter().flatten().rfind(|variable| variable.name == name);
+    port_of(ADDRESSES.into_iter().find_map(find)?.value.as_deref()?)
 }
 
 fn port_of(address: &str) -> Option<u16> {
@@ -111,15 +135,21 @@ pub fn ignored(container: &Container, setting: &str, why: &str) -> Notice {
     Notice::warning("SettingIgnored", message)
 }
 
-/// Returns the variables to add for Spin's shim, where `API_KEY` sets the application variable `api_key`.
-pub fn prefixed_variables(component: &SpinComponent, env: &Env) -> Vec<(String, String)> {
+/// Returns the variables to add for Spin's shim, where `API_KEY` sets the application variable `api_key`. Only those
+/// that the container declares count: `HOSTNAME` or a service link must not replace an application's default.
+pub fn prefixed_variables<'a>(
+    components: impl Iterator<Item = &'a SpinComponent>,
+    env: &Env,
+    is_declared: impl Fn(&str) -> bool,
+) -> Vec<(String, String)> {
     let prefixed = |variable: &String| {
         let plain = variable.to_ascii_uppercase();
         let name = format!("{VARIABLE_PREFIX}{plain}");
-        let given = value(env, &plain).filter(|_| value(env, &name).is_none())?;
+        let given = value(env, &plain).filter(|_| is_declared(&plain) && value(env, &name).is_none())?;
         Some((name, given.to_owned()))
     };
-    component.application_variables.keys().filter_map(prefixed).collect()
+    let variables: BTreeSet<&String> = components.flat_map(|it| it.application_variables.keys()).collect();
+    variables.into_iter().filter_map(prefixed).collect()
 }
 
 /// Returns the components that `SPIN_COMPONENTS_TO_RETAIN` selects from `all`, or `None` if it is not set.

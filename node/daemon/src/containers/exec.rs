@@ -6,6 +6,7 @@
 //! the image's `/bin`; otherwise an applet of the toolbox, which every node has; otherwise the image's main program,
 //! which receives all the words. If that has another name, the user is told.
 
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,11 +99,11 @@ enum Program {
     Own,
 }
 
-/// Removes the function from a first word of the form `FILE#FUNCTION`, and returns it unless it is `_start`.
+/// Removes the function from a first word of the form `FILE#FUNCTION`, and returns it.
 fn take_function(words: &mut [String]) -> Option<String> {
     let word = words.first_mut()?;
     let (file, function) = entry::split(word);
-    let function = function.filter(|name| *name != "_start").map(str::to_owned);
+    let function = function.map(str::to_owned);
     word.truncate(file.len());
     function
 }
@@ -115,6 +116,23 @@ fn program_of(words: &[String], view: &ContainerFiles, named: Option<Image>) -> 
         _ if dhow_toolbox::applet(word).is_some() => Program::Toolbox,
         _ => Program::Own,
     }
+}
+
+/// Whether a word means the program of an image that has no files, where that program has no path.
+async fn is_bare_program(
+    containers: &Containers,
+    namespace: &str,
+    own: &Image,
+    view: &ContainerFiles,
+    word: &str,
+) -> bool {
+    if !word.ends_with(".wasm") || own.files.is_some() || view.is_mounted(word) {
+        return false;
+    }
+    let view = view.clone();
+    let path = word.to_owned();
+    let is_missing = move || Ok(view.open(&path).is_err_and(|error| error.kind() == ErrorKind::NotFound));
+    containers.mounter.on_disk(namespace, is_missing).await.unwrap_or(false)
 }
 
 /// Explains that the container's own program runs, unless the command has one of its names.
@@ -149,7 +167,9 @@ pub(crate) async fn start(
     let given = within.env();
     let request = SpecRequest { pod, at, attempt, ips, volumes: &volumes, env: given.clone(), number: 0, image: &own };
     let (mut spec, view) = container_spec(containers, request).await.map_err(fault)?;
-    let which = program_of(&words, &view, commands::named(containers, &own, &words));
+    let means_own = function.is_some() && is_bare_program(containers, &spec.namespace, &own, &view, &words[0]).await;
+    let which =
+        if means_own { Program::Own } else { program_of(&words, &view, commands::named(containers, &own, &words)) };
     let is_toolbox = matches!(which, Program::Toolbox) || (matches!(which, Program::Own) && is_toolbox(&own));
     let is_file = matches!(which, Program::File | Program::Named(_));
     if !matches!(which, Program::Own) {
@@ -172,7 +192,9 @@ pub(crate) async fn start(
             let request =
                 FileRequest { pod, container: &within, dir, file: Arc::new(move || files.open(&path)), allowed };
             match Box::pin(images.file_programs.load(request)).await {
-                Err(unreadable @ FileError::Read(_)) => return Err(unreadable.to_string()),
+                Err(unreadable @ FileError::Read(_)) => {
+                    return Err(format!("{:.NAME_CHARS_MAX$}: {unreadable}", words[0]));
+                }
                 loaded => loaded.map_err(|err| err.to_string()),
             }
         }
@@ -185,13 +207,17 @@ pub(crate) async fn start(
         containers.events.record(warning(pod, &at.uid, "FailedExec", message));
     })?;
     // The command of a handler exists to interpret such words, as in `python manage.py migrate`.
-    let is_second_instance = !is_toolbox && !is_file && program.entry() == EntryPoint::Command;
+    let is_second_instance = !is_toolbox && !is_file && !means_own && program.entry() == EntryPoint::Command;
     let image = spec::container(pod, &at.container).and_then(|container| container.image.as_ref());
     let main_name = spec.args.first().filter(|_| commands::named(containers, &own, &spec.args).is_none());
     let own_names: Vec<&str> = main_name.into_iter().chain(image).map(String::as_str).collect();
     let substitution = words.first().filter(|_| is_second_instance).and_then(|word| substitution(word, &own_names));
-    let program = match function {
-        Some(name) => Some(program.as_function(&name).ok_or_else(|| entry::missing_function(&name))?),
+    let program = match function.as_deref().filter(|name| *name != "_start") {
+        Some(name) => match program.as_function(name) {
+            None if entry::ORDINARY.contains(&name) => program.as_command(),
+            None => return Err(entry::missing_function(name)),
+            called => called,
+        },
         None => program.as_command(),
     };
     let Some(program) = program else {

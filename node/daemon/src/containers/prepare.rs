@@ -67,7 +67,7 @@ pub(super) async fn prepare(
         let private = containers.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;
         private.of_all_attempts().remove().await;
     }
-    let Environment { env, own, links } = environment(containers, &pod, at, ips, &volumes).await?;
+    let Environment { env, own, links } = environment(containers, (&pod, at), ips, &volumes, image.clone()).await?;
     let image = shim::retain_components(image, &env)?;
     let env_bytes: usize = env.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len()).sum();
     if env_bytes.saturating_mul(image.others.len()) > ENV_COPIES_BYTES_MAX {
@@ -102,7 +102,7 @@ pub(super) async fn prepare(
     let entry = entry::choose(containers, (&pod, at), container, &image, &program)?;
     quick_code::wait(containers, answers, AttemptRef { at, attempt }, entry::enter(&program, entry)).await;
     let program = entry::enter(&program, entry);
-    shim::apply(containers, (&pod, at), container, &program, &mut spec, &mut specs);
+    shim::apply(containers, (&pod, at), container, &program, &mut spec, &specs);
     commands::load_helpers(containers, answers, &pod, at, (&image, &mut lease)).await?;
     let mut others = Vec::new();
     for (image, spec) in image.others.iter().zip(specs) {
@@ -166,10 +166,10 @@ struct Environment {
 /// Computes the environment of a container from the current state of its sources.
 async fn environment(
     containers: &Containers,
-    pod: &Arc<Pod>,
-    at: &ContainerRef,
+    (pod, at): (&Arc<Pod>, &ContainerRef),
     ips: IpPair,
     volumes: &Arc<PodVolumes>,
+    image: Arc<Image>,
 ) -> Result<Environment, StartFault> {
     let (container, mounter) = (container_of(pod, at)?, &containers.mounter);
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
@@ -185,7 +185,9 @@ async fn environment(
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let links = memory.reserve(namespace, link_bytes)?;
         let container = spec::container(&pod, &at.container).ok_or("the Pod has no such container")?;
-        let env = env::environment(&pod, container, &location, &objects, &services).map_err(|err| err.to_string())?;
+        let mut env =
+            env::environment(&pod, container, &location, &objects, &services).map_err(|err| err.to_string())?;
+        shim::add_variables((&pod, container), &image, &objects, &mut env);
         let own = memory.reserve(namespace, env::bytes(&env).saturating_sub(link_bytes))?;
         Ok(Environment { env: env.into(), own, links })
     };

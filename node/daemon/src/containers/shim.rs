@@ -6,8 +6,10 @@ use std::iter;
 use std::path::Path;
 use std::sync::Arc;
 
+use dhow_agent::entry::Notice;
+use dhow_agent::env::{self, Objects};
 use dhow_agent::k8s::{Container, Pod};
-use dhow_agent::{ContainerRef, StartFault, shim};
+use dhow_agent::{ContainerRef, EventKind, StartFault, shim};
 use dhow_engine::Program;
 use dhow_image::Image;
 use dhow_runtime_contract::{ContainerSpec, EntryPoint};
@@ -35,34 +37,40 @@ pub(super) fn retain_components(image: Arc<Image>, env: &[(String, String)]) -> 
     Ok(Arc::new(Image { others: kept, ..first }))
 }
 
-/// Sets the ports and the variables of a container's programs, of which `spec` describes the first.
+/// Adds the application variables that a container for Spin's shim sets without their prefix.
+pub(super) fn add_variables(
+    (pod, container): (&Pod, &Container),
+    image: &Image,
+    objects: &Objects,
+    env: &mut Vec<(String, String)>,
+) {
+    if shim::is_for_spin(pod, container) {
+        let components = iter::once(image).chain(&image.others).filter_map(|one| one.defaults.spin.as_deref());
+        let added = shim::prefixed_variables(components, env, |name| env::declares(container, objects, name));
+        env.extend(added);
+    }
+}
+
+/// Sets the ports of a container's programs, of which `spec` describes the first, and reports unused variables.
 pub(super) fn apply(
     containers: &Containers,
     (pod, at): (&Pod, &ContainerRef),
     container: &Container,
     program: &Program,
     spec: &mut ContainerSpec,
-    others: &mut [ContainerSpec],
+    others: &[ContainerSpec],
 ) {
-    let mut components = iter::once(&*spec).chain(&*others).filter_map(|spec| spec.spin.as_ref());
+    let mut components = iter::once(&*spec).chain(others).filter_map(|spec| spec.spin.as_ref());
     if program.entry() == EntryPoint::Http || components.any(|component| component.serves_http()) {
-        let (ports, warning) = shim::http_ports(pod, container, &spec.env);
+        let (ports, warnings) = shim::http_ports(pod, container, &spec.env);
         spec.http_ports = ports;
-        entry::report(containers, (pod, at), warning);
+        entry::report(containers, (pod, at), warnings);
     }
     entry::report(containers, (pod, at), shim::unused_variables(pod, container, &spec.env));
-    if !shim::is_for_spin(pod, container) {
-        return;
-    }
-    for spec in iter::once(spec).chain(others) {
-        let added = spec.spin.as_ref().map(|spin| shim::prefixed_variables(spin, &spec.env)).unwrap_or_default();
-        if !added.is_empty() {
-            spec.env = spec.env.iter().cloned().chain(added).collect();
-        }
-    }
 }
 
-/// Reports the files that Spin's shim would read, and refuses a `command` that names a file with another program.
+/// Reports the files that Spin's shim would read. Refuses a `command` that names a file with another program, and
+/// reports one that names a missing file where it could have meant another program.
 pub(super) async fn check_files(
     containers: &Containers,
     (pod, at): (&Pod, &ContainerRef),
@@ -83,24 +91,47 @@ pub(super) async fn check_files(
     if (view.mounts.is_empty() && view.image.is_empty()) || (unread.is_empty() && named.is_none()) {
         return Ok(());
     }
+    let has_files = image.files.is_some();
     let view = view.clone();
     let program = image.path.clone();
     let look = move || {
-        if let Some(named) = named
-            && let Ok(found) = view.open(&named.to_string_lossy())
-            && differ(&found.path(), &program).unwrap_or(false)
-        {
-            return Err(format!(
-                "the `command` names `{}`, which is not the image's program; put that file into the image as \
-                 `/bin/NAME.wasm`, or make it the image's `ENTRYPOINT`",
-                named.display()
-            ));
+        let is_other = |path: &Path| {
+            let found = view.open(&path.to_string_lossy()).ok()?;
+            Some(differ(&found.path(), &program).unwrap_or(false))
+        };
+        let mut missing = None;
+        if let Some(named) = named {
+            match is_other(&named) {
+                Some(true) => {
+                    return Err(format!(
+                        "the `command` names `{}`, which is not the image's program; put that file into the image as \
+                         `/bin/NAME.wasm`, or make it the image's `ENTRYPOINT`",
+                        named.display()
+                    ));
+                }
+                None if has_files || view.is_mounted(&named.to_string_lossy()) => {
+                    // As for the further programs, the directory does not matter.
+                    let at_root = Path::new("/").join(named.file_name().unwrap_or_default());
+                    missing = (is_other(&at_root) != Some(false)).then_some(named);
+                }
+                _ => {}
+            }
         }
-        Ok(Vec::from_iter(unread.iter().filter(|(path, _)| view.open(path).is_ok())))
+        Ok((missing, Vec::from_iter(unread.iter().filter(|(path, _)| view.open(path).is_ok()))))
     };
-    let found = containers.mounter.on_disk(&spec.namespace, look).await.map_err(StartFault::Create)?;
+    let (missing, found) = containers.mounter.on_disk(&spec.namespace, look).await.map_err(StartFault::Create)?;
+    entry::report(containers, (pod, at), missing.map(|file| not_found(container, &file)));
     entry::report(containers, (pod, at), found.into_iter().map(|(path, why)| shim::ignored(container, path, why)));
     Ok(())
+}
+
+fn not_found(container: &Container, file: &Path) -> Notice {
+    let message = format!(
+        "Container \"{}\" has no file `{:.200}`, so the image's main program runs; correct or remove its `command`",
+        container.name,
+        file.to_string_lossy()
+    );
+    Notice { kind: EventKind::Warning, reason: "CommandNotFound", message }
 }
 
 /// Compares the content of two files. Blocks.
