@@ -109,7 +109,7 @@ def _stale_pins(wanted: list[str], locked: list[pins.Pin]) -> list[pins.Pin]:
     preferred = BUILD / "preferred.txt"
     preferred.write_text("\n".join(pin.line for pin in loose), "utf-8")
     kept = [pin for pin in locked if pin not in loose]
-    found = _compile(wanted, kept, [], f"--output-file={preferred}")
+    found = _compile(wanted, kept, [], preferred)
     used = [pin for pin in loose if pin.name in found]
     stale = [pin for pin in used if not _is_same(pin.version, found[pin.name].version)]
     for pin in stale:
@@ -121,14 +121,18 @@ def _stale_pins(wanted: list[str], locked: list[pins.Pin]) -> list[pins.Pin]:
 
 
 def _compile(
-    wanted: list[str], locked: list[pins.Pin], overrides: list[str], *more: str
+    wanted: list[str],
+    locked: list[pins.Pin],
+    overrides: list[str],
+    output: Path | None = None,
 ) -> dict[str, Package]:
     lists = {
         "constraints": [pin.line for pin in locked],
         "excludes": UNUSED,
         "overrides": overrides,
     }
-    options = [*more, "--prerelease=allow"] if "--pre" in wanted else [*more]
+    options = ["--prerelease=allow"] if "--pre" in wanted else []
+    options += [f"--output-file={output}"] if output else []
     for option, lines in lists.items():
         (BUILD / f"{option}.txt").write_text("\n".join(lines), "utf-8")
         options += [f"--{option}={BUILD / option}.txt"]
@@ -145,7 +149,7 @@ def _compile(
             f"resolving the dependencies for Python {PYTHON}: {error}{hint}"
         ) from None
     found = {}
-    for row in text.splitlines():
+    for row in (read(output) if output else text).splitlines():
         line, _, via = (part.strip() for part in row.partition(" # via "))
         users = [it for it in via.split(", ") if it and not it.startswith("-")]
         pinned = re.fullmatch(r"[\w.-]+===?(\S+)", line)
