@@ -61,6 +61,14 @@ def _getaddrinfo(
 class Socket(socket.socket):
     is_bound = False
 
+    def __init__(
+        self, family: int = -1, type: int = -1, proto: int = -1, fileno: Any = None
+    ) -> None:
+        super().__init__(family, type, proto, fileno)
+        if fileno is None:
+            # An earlier socket with this descriptor may have been closed by `os.close`.
+            self._disconnect()
+
     def bind(self, address: Any) -> None:
         super().bind(address)
         # Clients such as paho-mqtt ask for any address, which a `Connection` has too.
@@ -93,7 +101,9 @@ class Socket(socket.socket):
 
     def accept(self) -> Any:
         self._wait_for_input()
-        return super().accept()
+        accepted: Any = super().accept()
+        accepted[0]._disconnect()
+        return accepted
 
     def recvfrom(self, size: int, flags: int = 0) -> Any:
         self._wait_for_input()
