@@ -30,8 +30,8 @@ const PREBUILT: &str = "[build]\ncommand = 'true'\noutput = 'app.wasm'\n";
 /// Makes a project use the packages and the program of `py-app`.
 const REUSE_BUILD: &str = "ln -s ../py-app/.dhow ../py-app/app.wasm .; rm pyproject.toml; cp ../py-app/dhow.toml .";
 /// Changes a packed file.
-const REWRITE: &str = "import os; print('end', file=open('static/page.css', 'a'), flush=True)
-os.rename('static/page.css', 'static/moved'); text = open('static/moved').read()
+const REWRITE: &str = "import os; print('end', file=open(file='static/page.css', mode='a'), flush=True)
+os.rename(src='static/page.css', dst='static/moved'); text = open('static/moved').read()
 print('teal' in text and text.endswith('end\\n'), os.listdir('static'))";
 /// Django has no type annotations.
 const LINT: &str = r#""$TOOLS/bin/ruff" check --extend-exclude .dhow; "$TOOLS/bin/ruff" format --diff ./*.py shop

@@ -220,8 +220,8 @@ def install(roots: list[str]) -> None:
 
 def _changing(real: Callable[..., Any], count: int) -> Callable[..., Any]:
     def change(*args: Any, **options: Any) -> Any:
-        if all(value is None for value in options.values()):
-            for path in args[:count]:
+        if all(options[name] is None for name in options if name.endswith("dir_fd")):
+            for path in [*args[:count], *map(options.get, ("path", "src", "dst"))]:
                 if isinstance(path, (str, os.PathLike)):
                     _unpack(os.fsdecode(path))
         return real(*args, **options)
@@ -290,6 +290,9 @@ class _Overlay:
 
     def __call__(self, *args: Any, **options: Any) -> Any:
         is_active = is_mounted or IS_STAGED
+        keyword = "file" if self.packed is _open else "path"
+        if not args and keyword in options:
+            args = (options.pop(keyword),)
         if not (is_active and args and isinstance(args[0], (str, os.PathLike))):
             return self.real(*args, **options)
         given = os.fsdecode(args[0])

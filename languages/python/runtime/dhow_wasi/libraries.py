@@ -2,6 +2,7 @@
 """Adjusts libraries as they are imported."""
 
 import asyncio
+import contextvars
 import functools
 import importlib
 import os
@@ -140,7 +141,8 @@ async def _run_without_thread(
     if limiter:
         async with limiter:
             return await _run_without_thread(call, *args)
-    future = asyncio.get_running_loop().run_in_executor(None, call, *args)
+    run = contextvars.copy_context().run
+    future = asyncio.get_running_loop().run_in_executor(None, run, call, *args)
     if future.done():
         return future.result()
     # As with a thread, a cancellation does not skip the call.

@@ -38,21 +38,24 @@ class Pool:
 
     free: int = DEPTH_MAX
     initialize: Callable[[], object] = bool
-    idle: list[threading.Thread] = field(default_factory=list)
+    idle: list[tuple[threading.Thread, contextvars.Context]] = field(
+        default_factory=list
+    )
 
     def run(self, function: Callable[[], Any]) -> Any:
         if not self.idle:
             new = threading.Thread(daemon=True)
+            context = contextvars.Context()
             identity.start(new)
             with identity.acting_as(new):
-                self.initialize()
-            self.idle.append(new)
-        thread = self.idle.pop()
+                context.run(self.initialize)
+            self.idle.append((new, context))
+        thread, context = self.idle.pop()
         try:
             with identity.acting_as(thread):
-                return function()
+                return context.run(function)
         finally:
-            self.idle.append(thread)
+            self.idle.append((thread, context))
 
 
 _pools: weakref.WeakKeyDictionary[object, Pool] = weakref.WeakKeyDictionary()
@@ -97,8 +100,7 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
         pool = _pools.get(executor or self)
         if not pool:
             pool = _pools[executor or self] = _pool_of(executor)
-        # A postponed call would otherwise see the variables of another task.
-        function = functools.partial(contextvars.copy_context().run, func, *args)
+        function = functools.partial(func, *args)
         future = self.create_future()
         owner = asyncio.current_task(self) or future
         task, step = _progress.get(owner) or (next(_numbers), 0)

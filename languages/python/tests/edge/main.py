@@ -165,17 +165,22 @@ async def locals_of_threads():
 async def executor_with_one_thread():
     """Its functions share their values, and do not overlap."""
     local, loop = threading.local(), asyncio.get_running_loop()
+    variable = contextvars.ContextVar("owner", default="")
+
+    def initialize():
+        local.steps = []
+        variable.set("pool")
 
     def work(name, seconds):
-        local.steps.append(name)
+        local.steps.append(name + variable.get())
         threading.Event().wait(seconds)
         local.steps.append(name)
         return "".join(local.steps)
 
     async def run(*args):
-        return await loop.run_in_executor(pool, work, *args)
+        return await loop.run_in_executor(pool, work, *args), variable.get()
 
-    with ThreadPoolExecutor(1, initializer=lambda: setattr(local, "steps", [])) as pool:
+    with ThreadPoolExecutor(1, initializer=initialize) as pool:
         return await asyncio.gather(run("a", 1.2), run("b", 0))
 
 
