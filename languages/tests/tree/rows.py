@@ -80,7 +80,6 @@ ZIG_KEY = ZIG_LINK._replace(reason="The key of a ConfigMap or Secret is a link, 
 ZIG_STAT = Differs(("zig",), "Unexpected", "Zig's library for WASI does not expect ELOOP from `stat`.")
 ZIG_NOT_DIR = Differs(("zig",), "ENOENT", "Zig's library for WASI turns ENOTDIR from `stat` into this.")
 ZIG_RENAME = Differs(("zig",), "Unexpected", "Zig's library takes EINVAL for a bug.", natively=True)
-LINK_INODE = Differs(("python",), "no", "Its wasi-libc asks for the inode number of the link itself.")
 FIRST_MOUNT = Differs(("zig",), "one", "Without workingDir, releases up to 0.6 kept its files in the first mount.")
 AMBIGUOUS = (
     "wasi-libc sends `x` and `/x` alike. A name that the root has is the root's, and any other is in workingDir."
@@ -219,7 +218,7 @@ ROWS = [
             do("same /data/file /cache/file", "no"),
             do("same /data /cache", "no"),
             do("same /data/.. /", "yes"),
-            do("same /srv/a /srv/to-a", "yes", LINK_INODE),
+            do("same /srv/a /srv/to-a", "yes"),
             do("same /srv/a /srv/b", "no"),
         ],
         # The libraries of Rust and Zig have no stable way to ask.
