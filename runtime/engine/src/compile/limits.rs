@@ -16,6 +16,8 @@ const MEMORY_PER_FUNCTION: u64 = 8 << 10;
 /// What each function adds to a program's size. The compiler keeps up to 12 KiB for even a small function, and GHC
 /// makes very many: Pandoc has 595,000 in 54 MiB.
 const BYTES_PER_FUNCTION: u64 = 256;
+/// The size beyond which the limits stop growing: by default 16 GiB and 40 minutes. It equals that of the largest file.
+const WEIGHTED_BYTES_MAX: u64 = 256 << 20;
 /// Mapped memory that the compiler's threads and allocator need however small the program is.
 const MAPPED_EXTRA_BYTES: u64 = 256 << 20;
 /// Sections that are looked at for the estimate. The code in further ones is left out.
@@ -94,10 +96,10 @@ impl Budget {
     pub(crate) fn of(program: &File, limits: CompileLimits) -> io::Result<Self> {
         let bytes = program.metadata()?.len();
         let code = code_of(program, bytes);
-        let for_functions = code.functions * BYTES_PER_FUNCTION;
+        let weighted_bytes = (bytes + code.functions * BYTES_PER_FUNCTION).min(WEIGHTED_BYTES_MAX);
         let for_code = code.bytes.saturating_mul(MEMORY_PER_CODE_BYTE).max(code.functions * MEMORY_PER_FUNCTION);
         let estimate_bytes = for_code.saturating_add(bytes.saturating_mul(MEMORY_PER_FILE_BYTE));
-        Ok(Self { limits: limits.for_size(bytes + for_functions), estimate_bytes })
+        Ok(Self { limits: limits.for_size(weighted_bytes), estimate_bytes })
     }
 
     /// Whether an attempt is pointless. Toolchains differ, so a program that may just fit gets one.
@@ -217,6 +219,16 @@ mod tests {
         assert_eq!(budget.limits.memory_bytes >> 20, 8448);
         assert_eq!(budget.estimate_bytes >> 20, 4104);
         assert!(has_raised_limits(&file, 3 << 20));
+    }
+
+    #[test]
+    fn no_program_gets_more_than_the_largest_file() {
+        // A code section of 2^23 bytes with 2^21 functions.
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(b"\0asm\x01\0\0\0\x0a\x80\x80\x80\x04\x80\x80\x80\x01").unwrap();
+        file.set_len(9 << 20).unwrap();
+        let limits = Budget::of(&file, CompileLimits::default()).unwrap().limits;
+        assert_eq!((limits.memory_bytes >> 30, limits.cpu_s / 60), (16, 40));
     }
 
     #[test]
