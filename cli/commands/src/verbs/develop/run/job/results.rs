@@ -60,9 +60,9 @@ impl Results {
             };
             results.returned.insert(path, item);
         }
-        // The container's devices hide the files of their names, which the tool has therefore not deleted.
-        let is_device = |path: &Path| directory.guest.join(path).parent() == Some(Path::new("/dev"));
-        results.sent.retain(|path, _| !is_device(path) || results.returned.contains_key(path));
+        // Devices and the program's directory hide local files, which the tool has therefore not deleted.
+        let is_hidden = |path: PathBuf| path.parent() == Some(Path::new("/dev")) || path.starts_with(PROGRAM_DIRECTORY);
+        results.sent.retain(|path, _| !is_hidden(directory.guest.join(path)) || results.returned.contains_key(path));
         Ok(results)
     }
 
@@ -294,6 +294,20 @@ mod tests {
             assert_eq!(fs::read(&database).unwrap().is_empty(), withheld.is_none());
             assert_eq!(log.exists(), sent_log != Some("old"));
             assert_eq!(report.moved_to.is_some_and(|bin| bin.join("a.db-wal").exists()), !log.exists());
+        }
+    }
+
+    #[test]
+    fn files_that_the_container_hides_are_not_taken_for_deleted() {
+        for name in ["dev/null", ".dhow-job/notes"] {
+            let dir = tempfile::tempdir().unwrap();
+            let file = dir.path().join(name);
+            fs::create_dir(file.parent().unwrap()).unwrap();
+            fs::write(&file, "").unwrap();
+            let sent = Items::from([(name.into(), Hashing::new(io::empty()).item())]);
+            let directory = Directory { host: dir.path().to_owned(), guest: "/".into() };
+            Results::stage(archive(&[]).as_slice(), &directory, sent).unwrap().apply();
+            assert!(file.exists(), "{name}");
         }
     }
 
