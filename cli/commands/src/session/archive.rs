@@ -93,7 +93,7 @@ impl Place<'_> {
         // This ends the archive.
         drop(pieces);
         let unpacked = unpacking.await.context("unpacking was interrupted")?;
-        // What `tar` says is nearer to the cause than a cut archive.
+        // Prefer `tar`'s error, because a truncated archive is only its symptom.
         if let Some(code) = code {
             ended(code?)?;
         }

@@ -37,7 +37,7 @@ use crate::compile::target::{Code, CodeSettings, Target};
 /// What code is called whose engine is not known yet.
 const UNNAMED: &str = "unnamed";
 
-/// How many times longer than a first compile an optimization may take by the clock: an hour or more. Nobody waits for it, and
+/// Multiplies the wall-clock limit for background optimization, to an hour or more. Nobody waits for it, and
 /// on a busy node it gets little processor time.
 const OPTIMIZE_WALL_FACTOR: u64 = 12;
 

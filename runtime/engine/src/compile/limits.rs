@@ -13,7 +13,7 @@ const MEMORY_PER_CODE_BYTE: u64 = 32;
 const MEMORY_PER_FILE_BYTE: u64 = 2;
 /// The least resident memory for each function, however small.
 const MEMORY_PER_FUNCTION: u64 = 8 << 10;
-/// What each function adds to a program's size. The compiler keeps up to 12 KiB for even a small function, and GHC
+/// The weight of each function in a program's size. The compiler keeps up to 12 KiB for even a small function, and GHC
 /// makes very many: Pandoc has 595,000 in 54 MiB.
 const BYTES_PER_FUNCTION: u64 = 256;
 /// The size beyond which the limits stop growing: by default 16 GiB and 40 minutes. It equals that of the largest file.
@@ -27,7 +27,7 @@ const HEADER_BYTES: u64 = 8;
 const CODE_SECTION: u8 = 10;
 const NESTED_SECTIONS: [u8; 2] = [1, 4];
 
-/// What compiling a program of up to 32 MiB may use.
+/// Resource limits for compiling a program of up to 32 MiB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CompileLimits {
     /// Resident memory.
@@ -84,7 +84,7 @@ impl std::str::FromStr for CompileLimits {
     }
 }
 
-/// What one program may use, and what it probably needs.
+/// The limits for one program, and its estimated memory use.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Budget {
     pub(crate) limits: CompileLimits,

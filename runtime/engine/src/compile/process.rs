@@ -34,7 +34,7 @@ use crate::compile::target::{CodeSettings, Target};
 pub const WASM_BYTES_MAX: u64 = 256 << 20;
 /// How long the parent waits beyond the child's own time: then the child hangs, and is killed.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How often the parent checks the child's memory, and whether the compile has been canceled.
+/// Interval at which the parent checks the child's memory and looks for a cancellation.
 const CHECK_EVERY: Duration = Duration::from_millis(20);
 /// What a child may say; the rest is thrown away.
 const WORDS_BYTES_MAX: u64 = 256 << 10;
@@ -82,7 +82,7 @@ impl Worker {
     }
 }
 
-/// How a child has ended.
+/// The exit status, output and resource usage of a child.
 struct ChildEnd {
     status: ExitStatus,
     /// Its standard error.

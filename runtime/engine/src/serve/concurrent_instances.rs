@@ -68,7 +68,7 @@ struct Load {
     phase: Mutex<Phase>,
 }
 
-/// What an instance is doing.
+/// The current activity of an instance.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Phase {
     /// Some request has no response yet.
@@ -316,7 +316,7 @@ async fn redirect(queue: &mut mpsc::Receiver<Job>) {
     }
 }
 
-/// Why an instance has no client.
+/// The reason that an instance has no client.
 enum Desertion {
     Idle,
     /// Its clients left before their responses were complete.

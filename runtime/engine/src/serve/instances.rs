@@ -71,7 +71,7 @@ pub(crate) enum Failure {
     Again(Box<Request<RequestBody>>),
 }
 
-/// How the work on a request has ended.
+/// The outcome of a handler's work on a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum HandlerEnd {
     /// The [`Answer`] tells whether the request has failed.

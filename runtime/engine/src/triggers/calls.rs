@@ -29,7 +29,7 @@ pub(super) struct Calls {
     name: String,
     template: Template,
     claims: Arc<SlotClaims>,
-    /// How long a handler may run. It is then terminated.
+    /// The time limit after which a handler is terminated.
     time_max: Duration,
     /// The most memory that one instance has held: what the next one is expected to need.
     largest: AtomicU64,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use crate::stores::Stores;
 
-/// Where a bucket or blob container is.
+/// The location of a bucket or blob container.
 pub(crate) struct Place<'a> {
     /// If there is none, it is in `stores`.
     pub(crate) server: Option<Setting<'a>>,

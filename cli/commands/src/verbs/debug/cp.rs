@@ -42,7 +42,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 }
 
 async fn put(place: &Place<'_>, from: PathBuf, path: &str) -> anyhow::Result<()> {
-    // What cannot be read is said before anything is asked of the pod.
+    // Report an unreadable source before contacting the Pod.
     fs::metadata(&from).with_context(|| format!("reading `{}`", from.display()))?;
     let name = from.canonicalize()?.file_name().map(|name| name.to_string_lossy().into_owned());
     let is_dir = place.run(&["test", "-d", path], None, async |_| ()).await? == 0;

@@ -8,7 +8,7 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// How often the free memory is read.
+/// Interval between checks of the free memory.
 const MEMORY_CHECK: Duration = Duration::from_millis(5);
 /// The memory that a compiler of ordinary size leaves free: several times what it can touch between two checks.
 const MARGIN_BYTES: u64 = 64 << 20;

@@ -24,11 +24,11 @@ pub type Items = BTreeMap<PathBuf, Item>;
 /// The three versions of an entry that the tool has created or changed.
 #[derive(Clone, Copy, Debug)]
 pub struct Versions<'a> {
-    /// What the tool was given.
+    /// The version that was sent to the tool.
     pub sent: Option<&'a Item>,
-    /// What the tool has left.
+    /// The version that the tool returned.
     pub result: &'a Item,
-    /// What the local folder has now.
+    /// The current version in the local folder.
     pub local: Option<&'a Item>,
     /// Whether the local entry is a file without any permission to write.
     pub is_read_only: bool,
@@ -81,7 +81,7 @@ pub enum Obstacle {
 #[error("the Pod sent `{0}`, which is outside the folder")]
 pub struct OutsideName(PathBuf);
 
-/// What became of the results.
+/// A summary of the results that were written, moved or withheld.
 #[derive(Clone, Debug, Default)]
 pub struct Report {
     /// The files that were written.
