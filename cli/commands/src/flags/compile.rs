@@ -15,6 +15,10 @@ pub(crate) struct CompileArgs {
 }
 
 impl CompileArgs {
+    pub(crate) fn is_set(&self) -> bool {
+        self.compile_memory.is_some() || self.compile_timeout.is_some()
+    }
+
     /// Compiles by executing this binary again.
     pub(crate) fn compiler(&self) -> Compiler {
         let default = CompileLimits::default();

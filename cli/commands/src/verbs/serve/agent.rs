@@ -130,6 +130,12 @@ async fn start(args: &Args, updates: Updates, restarts: &Restarts, spans: Tracer
     #[cfg(feature = "compiler")]
     {
         config.compile = args.node.compile(&args.compile_limits);
+        if matches!(config.compile, dhow_node::Compile::ControlNode) && args.compile_limits.is_set() {
+            tracing::warn!(
+                "`--compile-memory` and `--compile-timeout` have no effect with `--compile control-node`; set them on \
+                 the control nodes"
+            );
+        }
     }
     args.node.give_machine(&mut config, &mut options)?;
     (options.updates, options.move_ports) = (updates, !args.node.has_fixed_address());
