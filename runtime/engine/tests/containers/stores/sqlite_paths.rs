@@ -38,6 +38,26 @@ async fn expect(root: &Path, mounts: &[Mounted], name: &str, expected: &str) {
 }
 
 #[tokio::test]
+async fn a_change_of_rows_whose_foreign_keys_are_not_enforced_gets_one_note() {
+    const SCHEMA: [&str; 3] =
+        ["CREATE TABLE a (id PRIMARY KEY)", "CREATE TABLE b (a REFERENCES A ON DELETE CASCADE)", "CREATE TABLE c (n)"];
+    let (dir, _volume) = claim();
+    let cases = [
+        (&["DELETE FROM a", "INSERT INTO b VALUES (1)"][..], 1),
+        (&["BEGIN", "INSERT INTO b VALUES (1)", "COMMIT"], 1),
+        (&["INSERT INTO c VALUES (1)", "ALTER TABLE c ADD a REFERENCES a", "UPDATE c SET a = 1"], 1),
+        (&["INSERT INTO c VALUES (1)", "SELECT * FROM b", "DROP TABLE b"], 0),
+        (&["PRAGMA foreign_keys = ON", "DELETE FROM a"], 0),
+        (&["PRAGMA foreign_keys = OFF", "DELETE FROM a"], 0),
+    ];
+    for (number, (statements, notes)) in cases.into_iter().enumerate() {
+        let all = [&SCHEMA, statements, &["SELECT 1"]].concat();
+        let log = run(dir.path(), &[DATA], &format!("/data/{number}.db"), &all).await;
+        assert_eq!(log.matches("no connection has turned foreign keys on").count(), notes, "{statements:?}: {log}");
+    }
+}
+
+#[tokio::test]
 async fn a_closed_database_is_one_ordinary_file() {
     let (dir, _volume) = claim();
     let (root, data) = (dir.path(), dir.path().join("data"));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use dhow_host::{Charge, FileAccount, Files, Grant, Grants, Guest, Notes, metered};
@@ -31,6 +32,8 @@ pub(super) struct Container {
     pub(super) account: Arc<FileAccount>,
     pub(super) threads: Arc<Threads>,
     pub(super) working_dir: Arc<str>,
+    /// Whether its program has turned foreign keys on or off, or has been told that they are off.
+    pub(super) knows_of_keys: AtomicBool,
     grants: Arc<Grants>,
     notes: Notes,
     remembered: Mutex<BTreeSet<String>>,
@@ -46,6 +49,7 @@ impl Container {
             account: guest.file_account.clone(),
             threads: Arc::new(Threads::new(&guest.services.dialer.net.identity().namespace)),
             working_dir: guest.environment.working_dir.clone().unwrap_or_else(|| "/".into()),
+            knows_of_keys: AtomicBool::new(false),
             grants: guest.services.dialer.grants.clone(),
             notes: guest.services.notes.clone(),
             remembered: Mutex::default(),
@@ -63,6 +67,11 @@ impl Container {
         if self.is_first(&text) {
             (self.notes)(&format!("warning: {text}"));
         }
+    }
+
+    /// Writes a note to the container's log.
+    pub(super) fn note(&self, text: &str) {
+        (self.notes)(&format!("note: {text}"));
     }
 
     /// Finds a database, and recovers it from any crash. `charge` is an empty charge on the container's memory.

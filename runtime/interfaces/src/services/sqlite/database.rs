@@ -4,10 +4,11 @@
 
 mod commands;
 mod damage;
+mod foreign_keys;
 mod rows;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{CStr, CString, c_int, c_void};
 use std::ptr::null_mut;
 use std::sync::Arc;
@@ -167,6 +168,8 @@ pub(super) struct Database {
     has_reported: Cell<bool>,
     cursors: BTreeMap<u32, Cursor>,
     error_code: Cell<Option<c_int>>,
+    /// Changed tables that no foreign key involves.
+    unkeyed_tables: BTreeSet<String>,
 }
 
 impl Database {
@@ -178,6 +181,7 @@ impl Database {
             has_reported: Cell::new(false),
             cursors: BTreeMap::new(),
             error_code: Cell::default(),
+            unkeyed_tables: BTreeSet::new(),
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_void};
+use std::sync::atomic::Ordering;
 
 use rusqlite::ffi;
 
@@ -33,6 +34,8 @@ pub(super) struct Rules {
     pub(super) pragma: Cell<Option<Pragma>>,
     /// The statement's effect on foreign keys, which a migration has to follow up.
     pub(super) key_effect: Cell<Option<KeyEffect>>,
+    /// The first table of the main database that a newly compiled statement changes.
+    pub(super) changed_table: Cell<Option<String>>,
 }
 
 /// Whether a connection enforces foreign keys and runs their actions.
@@ -142,11 +145,17 @@ pub(super) unsafe extern "C" fn authorize(
             context.rules.pragma.set(Some(Pragma::Synchronous));
         } else if is(action.first, "foreign_keys") {
             context.rules.key_effect.set(action.second.map(ForeignKeys::parse).map(KeyEffect::Sets));
+            context.container.knows_of_keys.fetch_or(!context.rules.migrating.get(), Ordering::Relaxed);
         }
     } else if code == ffi::SQLITE_DROP_TABLE && action.database == Some("main") {
         context.rules.key_effect.set(action.first.map(str::to_owned).map(KeyEffect::DropsTable));
     } else if code == ffi::SQLITE_ALTER_TABLE {
         context.rules.key_effect.set(Some(KeyEffect::AltersTable));
+    } else if matches!(code, ffi::SQLITE_INSERT | ffi::SQLITE_UPDATE | ffi::SQLITE_DELETE)
+        && action.database == Some("main")
+    {
+        let earlier = context.rules.changed_table.take();
+        context.rules.changed_table.set(earlier.or_else(|| action.first.map(str::to_owned)));
     }
     match judge(action, context.rules.migrating.get()) {
         Verdict::Allow => ffi::SQLITE_OK,

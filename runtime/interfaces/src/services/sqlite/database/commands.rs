@@ -32,6 +32,7 @@ impl Drop for Cursor {
 impl Database {
     /// Runs SQL, or one of the statements that `wit/deps/sqlite.wit` describes.
     pub(in super::super) fn command<T: Text>(&mut self, sql: &str, values: &[Value<T>]) -> Result<Rows<T>, Error> {
+        self.note_unenforced_keys();
         self.error_code.take();
         let text = |text: &T| String::from_utf8_lossy(text.as_ref()).into_owned();
         let (verb, rest) = sql.split_once(' ').unwrap_or((sql, ""));
