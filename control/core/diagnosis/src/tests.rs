@@ -64,21 +64,30 @@ fn a_cluster_is_healthy_only_if_every_kind_was_read() {
 #[test]
 fn an_older_cluster_names_the_objects_that_an_upgrade_affects() {
     let mut case: Tree = serde_yaml::from_str(include_str!("tests/upgrade.yaml")).unwrap();
-    let all = [
-        "DaemonSet/waves",
-        "Deployment/dns",
-        "Deployment/reused",
-        "Ingress/guarded",
-        "PersistentVolumeClaim/enforced",
-        "Service/shared",
-    ];
-    for (version, affected) in [("0.1.0", &all[..]), ("0.4.0", &all[..1]), ("0.5.0", &[])] {
+    // Each version is also affected by the changes that the later ones are.
+    let mut affected = Vec::new();
+    for (version, further) in [
+        ("0.6.0", ""),
+        (
+            "0.5.0",
+            "AgentUpdate/agents DaemonSet/configured DaemonSet/waves Deployment/mqtt \
+             Deployment/sqlite HorizontalPodAutoscaler/requests PersistentVolumeClaim/replicated",
+        ),
+        ("0.4.0", ""),
+        ("0.1.0", "Deployment/dns Deployment/reused Ingress/guarded PersistentVolumeClaim/enforced Service/shared"),
+    ] {
+        affected.extend(further.split_whitespace());
+        affected.sort_unstable();
         case["control"] = json!({"leader": {}, "members": [{"version": version}]});
         let notes = report(&case).notes.into_iter().filter(|note| note.code == "UpgradeAffects");
         let mut found: Vec<String> = notes.map(|note| format!("{}/{}", note.object.kind, note.object.name)).collect();
         found.sort();
         assert_eq!(found, affected, "{version}");
     }
+    let notes = report(&case).notes;
+    let note = notes.iter().find(|note| note.code == "UpgradeAffects" && note.object.name == "configured").unwrap();
+    let text = serde_json::to_string(note).unwrap();
+    assert!(["rollout restart", "must reach running Pods", "nodesPerSite"].iter().all(|step| text.contains(step)));
 }
 
 #[test]

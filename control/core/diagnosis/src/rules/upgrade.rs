@@ -2,12 +2,15 @@
 //! `docs/upgrade.md` has the same list.
 
 use super::control::{release, releases};
+use super::{containers, references, workloads};
 use crate::findings::Findings;
 use crate::report::{Problem, Ref};
 use crate::snapshot::Snapshot;
 use crate::text::{count, some};
-use dhow_api::{Tree, meta};
+use dhow_api::{Tree, meta, site};
 use dhow_fleet::Report;
+use dhow_replication::REPLICATED_DRIVER;
+use std::collections::BTreeSet;
 
 struct Change {
     /// The first release with the change.
@@ -20,10 +23,11 @@ struct Change {
 
 const SERVERS: &[&str] = &["Deployment", "StatefulSet", "DaemonSet"];
 const NGINX: &str = "nginx.ingress.kubernetes.io/";
+const VOLUME_FEATURES: &str = "dhow.dev/volume-features";
 /// The address of the cluster's DNS before 0.4, whatever the Service range.
 const OLD_DNS: &str = "10.43.0.10";
 
-const CHANGES: [Change; 6] = [
+const CHANGES: &[Change] = &[
     Change {
         since: (0, 4),
         kinds: SERVERS,
@@ -92,21 +96,88 @@ const CHANGES: [Change; 6] = [
     Change {
         since: (0, 5),
         kinds: &["DaemonSet"],
-        affects: |_, set| meta::annotation(set, dhow_fleet::waves::ENABLED).is_some_and(|waves| waves != "false"),
+        affects: |_, set| has_waves(set),
         effect: "The nodes of a Site update a pause apart, and `helm rollback` no longer skips the waves.",
         next: "After the upgrade, run `dhow rollout restart` once, so that its Pods get their own configuration.",
     },
+    Change {
+        since: (0, 6),
+        kinds: &["Deployment", "StatefulSet", "DaemonSet", "CronJob"],
+        affects: |_, workload| {
+            meta::list(workloads::template(workload), "spec.volumes").iter().any(|volume| volume["name"] == "default")
+        },
+        effect: "If it uses SQLite from Python or through `dhow:sqlite`, foreign keys are no longer enforced by default.",
+        next: "Before the upgrade, run `PRAGMA foreign_keys = ON` on each connection. Django and Spin applications need no change.",
+    },
+    Change {
+        since: (0, 6),
+        kinds: SERVERS,
+        affects: |_, workload| {
+            let mut variables = containers::specs(workloads::template(workload)).flat_map(|one| meta::list(one, "env"));
+            variables.any(|one| matches!(meta::text(one, "value").split_once("://"), Some(("mqtt" | "mqtts", _))))
+        },
+        effect: "A failing MQTT message holds up later ones for 75 s, and a publisher shares its trigger's connection or resumes its session.",
+        next: "Check that the broker can queue 75 s of messages, and that the trigger's client ID may publish.",
+    },
+    Change {
+        since: (0, 6),
+        kinds: &["DaemonSet"],
+        affects: |_, set| has_waves(set) && references::required(workloads::template(set)).next().is_some(),
+        effect: "A change to its ConfigMaps or Secrets replaces its Pods in waves.",
+        next: "Give the annotation `dhow.dev/waves: \"false\"` to each object that must reach running Pods at once.",
+    },
+    Change {
+        since: (0, 6),
+        kinds: &["DaemonSet", "AgentUpdate"],
+        affects: |cluster, rollout| {
+            let has_two_without_site =
+                cluster.all("Node").filter(|node| site::of_node(node).is_none()).nth(1).is_some();
+            has_two_without_site && (meta::kind(rollout) == "AgentUpdate" || has_waves(rollout))
+        },
+        effect: "The nodes without a Site are updated one at a time, with a pause between them.",
+        next: "To go faster, raise the rollout's `nodesPerSite`.",
+    },
+    Change {
+        since: (0, 6),
+        kinds: &["PersistentVolumeClaim"],
+        affects: |cluster, claim| {
+            let class = cluster.get("StorageClass", "", meta::text(claim, "spec.storageClassName"));
+            let is_small = |node: &Tree| meta::annotation(node, VOLUME_FEATURES).is_none_or(str::is_empty);
+            class.is_some_and(|it| it["provisioner"] == REPLICATED_DRIVER && it["parameters"]["nodeSelector"].is_null())
+                && cluster.all("Node").any(is_small)
+        },
+        effect: "An upgraded small agent can get a copy of it.",
+        next: "Taint the devices that must hold no copies.",
+    },
+    Change {
+        since: (0, 6),
+        kinds: &["HorizontalPodAutoscaler"],
+        affects: |_, scaler| {
+            let mut names = meta::list(scaler, "spec.metrics").iter().map(|one| meta::text(one, "pods.metric.name"));
+            names.any(|name| matches!(name, "http_requests_per_second" | "http_requests_in_flight"))
+        },
+        effect: "If its target listens on its own sockets, it begins to scale that target by its requests, down to `minReplicas`.",
+        next: "Check its limits. A request to a `hostPort` does not wake a workload from zero.",
+    },
 ];
+
+fn has_waves(set: &Tree) -> bool {
+    meta::annotation(set, dhow_fleet::waves::ENABLED).is_some_and(|waves| waves != "false")
+}
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     check_starters(cluster, found);
     let Some(oldest) = cluster.control.iter().flat_map(releases).min() else { return };
-    for change in CHANGES.iter().filter(|change| oldest < change.since) {
-        for object in change.kinds.iter().flat_map(|kind| cluster.all(kind)) {
-            if (change.affects)(cluster, object) {
+    let pending = || CHANGES.iter().filter(|change| oldest < change.since);
+    let kinds: BTreeSet<&str> = pending().flat_map(|change| change.kinds).copied().collect();
+    for kind in kinds {
+        for object in cluster.all(kind) {
+            let changes = pending().filter(|change| change.kinds.contains(&kind) && (change.affects)(cluster, object));
+            let (effects, steps): (Vec<&str>, Vec<&str>) = changes.map(|change| (change.effect, change.next)).unzip();
+            if !effects.is_empty() {
                 let problem =
                     Problem::expected("UpgradeAffects", "An upgrade to the release of this command affects it");
-                found.add(object, problem.cause(change.effect).next(change.next));
+                found.add(object, problem.cause(effects.join(" ")).next(steps.join(" ")));
             }
         }
     }

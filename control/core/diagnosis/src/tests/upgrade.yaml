@@ -4,7 +4,19 @@ Deployment:
     spec: {template: {metadata: &reuse {annotations: {dhow.dev/http-reuse: "100"}}, spec: {containers: [{readinessProbe: {httpGet: {}}}]}}}
   - {metadata: {name: not-probed}, spec: {template: {metadata: *reuse, spec: {containers: [{}]}}}}
   - {metadata: {name: dns}, spec: {template: {spec: {dnsConfig: {nameservers: [10.43.0.10]}}}}}
-DaemonSet: [{metadata: {name: waves, annotations: {dhow.dev/waves: "true"}}}, {}]
+  - {metadata: {name: sqlite}, spec: {template: {spec: {volumes: [{name: default}]}}}}
+  - {metadata: {name: mqtt}, spec: {template: {spec: {containers: [{env: [{name: BROKER, value: "mqtts://a"}]}]}}}}
+  - {metadata: {name: plain}, spec: {template: {spec: {volumes: [{name: data}], containers: [{env: [{value: "https://mqtt"}]}]}}}}
+DaemonSet:
+  - metadata: {name: waves, annotations: &waves {dhow.dev/waves: "true"}}
+  - metadata: {name: configured, annotations: *waves}
+    spec: &configured {template: {spec: {containers: [{envFrom: [{secretRef: {name: a}}]}]}}}
+  - spec: *configured
+Node: [{metadata: {name: small}}, {metadata: {name: full, annotations: {dhow.dev/volume-features: replication}}}]
+AgentUpdate: [{metadata: {name: agents}}]
+HorizontalPodAutoscaler:
+  - {metadata: {name: requests}, spec: {metrics: [{pods: {metric: {name: http_requests_per_second}}}]}}
+  - spec: {metrics: [{resource: {name: cpu}}]}
 Ingress:
   - metadata:
       name: guarded
@@ -15,5 +27,11 @@ Service:
   - {metadata: {namespace: default, name: kubernetes}, spec: {clusterIP: 10.200.0.1}}
   - {metadata: {name: shared}, spec: {type: LoadBalancer, ports: [{port: 5432}]}}
   - spec: {type: LoadBalancer, ports: [{port: 5433}]}
-StorageClass: [{metadata: {name: small}, parameters: {enforceSize: "true"}}]
-PersistentVolumeClaim: [{metadata: {name: enforced}, spec: {storageClassName: small}}, {}]
+StorageClass:
+  - {metadata: {name: small}, parameters: {enforceSize: "true"}}
+  - {metadata: {name: anywhere}, provisioner: dhow.dev/replicated}
+  - {metadata: {name: selected}, provisioner: dhow.dev/replicated, parameters: {nodeSelector: disk=ssd}}
+PersistentVolumeClaim:
+  - {metadata: {name: enforced}, spec: {storageClassName: small}}
+  - {metadata: {name: replicated}, spec: {storageClassName: anywhere}}
+  - spec: {storageClassName: selected}
