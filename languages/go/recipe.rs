@@ -2,6 +2,7 @@
 //!
 //! With `[app]`, a Go program runs the compiler, because the overlay depends on the toolchain's own files.
 
+use crate::packing::Packer;
 use crate::recipe::{Function, IMAGE, Output, Profile, Read, Recipe, SETTINGS};
 use crate::selection;
 use crate::settings::Settings;
@@ -35,6 +36,7 @@ pub(super) fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Re
     }
     let output = if app.include.is_empty() && app.commands.is_empty() { ".dhow/image/app.wasm" } else { IMAGE };
     let mut recipe = Recipe::new(&[&format!("go run {PROGRAM}")], Output::Path(output.to_owned()));
+    recipe.packer = Packer::Compiler;
     recipe.selector = (!app.include.is_empty()).then_some(Function(selection::included));
     // The program itself runs on this machine.
     recipe.steps[0].env = ["GOOS", "GOARCH"].map(|name| (name.to_owned(), String::new())).to_vec();

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | `templates` | the files that `dhow new`, `init`, `refresh` and `wit` write |
 //! | `settings`, `recipe`, `tools` | `dhow.toml`, the commands of a build, and the programs that they need |
-//! | `selection`, `packing` | the files that `include` matches, and those that stay out because Git ignores them |
+//! | `selection`, `packing`, `docker` | the files that `include` matches, and those that stay out because Git or Docker ignores them |
 //! | `sources`, `libraries` | the source files that `dhow init` reads, and the dependencies that `dhow doctor` looks up |
 //!
 //! Invariants: no clock, randomness or I/O; the caller reads a project's files. The shared modules reach a language only
@@ -18,6 +18,7 @@
 mod macros;
 
 mod language;
+pub mod docker;
 pub mod libraries;
 pub mod packing;
 pub mod recipe;

@@ -1,4 +1,4 @@
-//! Decides which of the files that Git ignores may get into an image. They may hold secrets.
+//! Decides which of the files that Git or Docker ignores may get into an image. They may hold secrets.
 //!
 //! A pattern asks for ignored files only if it matches no other file. So `web/dist` and `local.json` do, but a folder of
 //! sources with one ignored key in it does not. All paths are relative to the component.
@@ -10,6 +10,10 @@ use std::path::{Component, Path, PathBuf};
 /// The file in the build directory that tells a packer which [embeds](Packer::embeds) what to leave out. It maps paths to
 /// modification times in nanoseconds.
 pub const WITHHELD: &str = "withheld.json";
+
+/// The file in the build directory that tells a [compiler](Packer::Compiler) which files a Docker image would lack. Its
+/// `files` have the format of [`WITHHELD`], and `isObeyed` says whether they must stay out.
+pub const EXCLUDED: &str = "excluded.json";
 
 /// Makes `*` stop at `/`.
 pub const BY_SEGMENT: MatchOptions =
@@ -30,6 +34,8 @@ pub struct Packing {
     pub include: Vec<String>,
     /// The patterns of the build's result, if that can be a folder.
     pub outputs: Vec<String>,
+    /// The setting of that name. Without it, the files that a Docker image would lack only get a warning.
+    pub sources: Option<Vec<String>>,
 }
 
 /// The part of a build that collects files.
@@ -38,6 +44,8 @@ pub enum Packer {
     /// Dhow packs the result, if that is a folder.
     #[default]
     Output,
+    /// The same, but the build driver can also hide files from the compiler.
+    Compiler,
     /// Dhow packs the component itself as a site, which has no products.
     OwnSite,
     /// The build packs files unasked, into the program or beside it.
@@ -65,7 +73,7 @@ impl Packer {
     fn defaults(self) -> &'static [&'static str] {
         match self {
             Self::Embedded(embedding) => embedding.defaults,
-            Self::Output | Self::OwnSite | Self::Spin => &[],
+            Self::Output | Self::Compiler | Self::OwnSite | Self::Spin => &[],
         }
     }
 
@@ -73,19 +81,19 @@ impl Packer {
     fn products(self) -> &'static [&'static str] {
         match self {
             Self::Embedded(embedding) => embedding.products,
-            Self::Output | Self::Spin => &["**/*.wasm"],
+            Self::Output | Self::Compiler | Self::Spin => &["**/*.wasm"],
             Self::OwnSite => &[],
         }
     }
 }
 
 impl Packing {
-    /// Whether the image has only a program.
+    /// Whether the image has only a program, whose files the build cannot choose.
     pub fn is_empty(&self) -> bool {
-        self.include.is_empty() && self.outputs.is_empty() && !self.packer.embeds()
+        self.include.is_empty() && self.outputs.is_empty() && !self.packer.embeds() && self.packer != Packer::Compiler
     }
 
-    /// Returns the ignored files that must stay out. `sources` are the files that Git does not ignore.
+    /// Returns the ignored files that must stay out. `sources` are the files that are not ignored.
     pub fn withheld(&self, sources: &BTreeSet<PathBuf>, mut ignored: Vec<PathBuf>) -> Vec<PathBuf> {
         let given = self.include.iter().chain(&self.outputs).map(|text| Selector::new(text));
         let mut allowed: Vec<_> = given.filter(|selector| !selector.matches_source(sources)).collect();
@@ -110,11 +118,12 @@ impl Packing {
     }
 
     /// Of the ignored files that were packed, names those that a folder or a wildcard has pulled in.
-    pub fn note(&self, mut packed: BTreeSet<PathBuf>) -> Option<String> {
+    pub fn note(&self, ignorer: &str, mut packed: BTreeSet<PathBuf>) -> Option<String> {
         let selectors: Vec<_> = self.include.iter().map(|text| Selector::new(text)).collect();
         packed.retain(|file| selectors.iter().any(|it| it.matches(file)) && !self.names(file));
         let hint = "hint: anyone who can pull the image can read them, so keep secrets in a Secret";
-        (!packed.is_empty()).then(|| format!("note: packed, although Git ignores them: {}\n{hint}", named(&packed)))
+        (!packed.is_empty())
+            .then(|| format!("note: packed, although {ignorer} ignores them: {}\n{hint}", named(&packed)))
     }
 
     /// Returns the files that a packer which [embeds](Packer::embeds) would have taken.
@@ -149,11 +158,36 @@ impl Packing {
             Packer::Embedded(Embedding { include_under: Some(place), .. }) => {
                 format!("set `include = [{list}]` under {place}")
             }
-            Packer::Output | Packer::OwnSite => format!("set `include = [{list}]` under {APP_TABLE}"),
+            Packer::Output | Packer::Compiler | Packer::OwnSite => {
+                format!("set `include = [{list}]` under {APP_TABLE}")
+            }
         };
         Some(format!(
             "warning: left out, because Git ignores them: {named}\nhint: if they are needed and hold no secrets, {change}"
         ))
+    }
+
+    /// Names the selected files that a Docker image would lack. A folder without any of `kept` stands for its files.
+    pub fn docker_remark(&self, kept: &BTreeSet<PathBuf>, excluded: &BTreeSet<PathBuf>) -> Option<String> {
+        let mixed: BTreeSet<_> = kept.iter().flat_map(|file| file.ancestors()).chain([Path::new("")]).collect();
+        let shorten = |file: &PathBuf| {
+            let folders = file.ancestors().skip(1).take_while(|it| !mixed.contains(it));
+            folders.last().map_or_else(|| file.clone(), |folder| folder.join(""))
+        };
+        let named = named(&excluded.iter().map(shorten).collect());
+        let place = match self.packer {
+            Packer::Spin => "`files` in spin.toml".to_owned(),
+            Packer::Embedded(Embedding { include_under: Some(place), .. }) => format!("`include` under {place}"),
+            _ => format!("`include` under {APP_TABLE}"),
+        };
+        let hint = format!("name those that are needed in {place}");
+        (!excluded.is_empty()).then(|| match self.sources {
+            Some(_) => format!("note: left out, because of .dockerignore or `sources`: {named}\nhint: {hint}"),
+            None => format!(
+                "warning: packed, although Docker ignores them: {named}\nhint: to leave them out, set `sources = [\".\"]` \
+                 under `[build]` in dhow.toml, and {hint}"
+            ),
+        })
     }
 }
 
@@ -225,8 +259,8 @@ mod tests {
             (Packer::Output, "", ".", "", "index.html key.pem"),
             (Packer::OwnSite, "b.wasm", ".", "b.wasm", "private/a.wasm"),
         ] {
-            let packing =
-                Packing { packer, include: words::<String, _>(include), outputs: words::<String, _>(outputs) };
+            let include = words::<String, _>(include);
+            let packing = Packing { packer, include, outputs: words::<String, _>(outputs), sources: None };
             let ignored = [packed, withheld].map(words::<PathBuf, Vec<_>>);
             assert_eq!(packing.withheld(&sources(), ignored.concat()), ignored[1], "{packing:?}");
         }

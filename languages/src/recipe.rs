@@ -53,6 +53,7 @@ pub struct Recipe {
     pub selector: Option<Function<Selector>>,
     pub packer: Packer,
     pub include: Vec<String>,
+    sources: Option<Vec<String>>,
     watch: Vec<String>,
     pub ignore: Vec<String>,
     /// Tools beyond those that the commands name.
@@ -137,11 +138,15 @@ impl Recipe {
             }
             self.output = Output::Path(output);
         }
+        // A step's own variables come last, and so take precedence.
+        for step in &mut self.steps {
+            step.env.splice(..0, build.env.clone());
+        }
         self.tools.extend(Toolchain::all().filter_map(|it| (it.of_files)(read)));
         self.ignore.extend(build.ignore);
         self.include.extend(app.into_iter().flat_map(|app| app.include));
         let timeout = build.timeout_seconds.map_or(self.timeout, |seconds| Duration::from_secs(seconds.into()));
-        Self { name, watch: build.watch, timeout, ..self }
+        Self { name, watch: build.watch, sources: build.sources, timeout, ..self }
     }
 
     /// The files that get into the image beside the program.
@@ -151,7 +156,7 @@ impl Recipe {
             Output::Path(path) if !path.ends_with(".wasm") && !path.ends_with(".toml") => vec![path.clone()],
             Output::Path(_) | Output::Reported(_) => Vec::new(),
         };
-        Packing { packer: self.packer, include: self.include.clone(), outputs }
+        Packing { packer: self.packer, include: self.include.clone(), outputs, sources: self.sources.clone() }
     }
 
     /// The patterns of the files to watch. Empty means all that are not ignored.
@@ -203,6 +208,7 @@ impl Recipe {
             selector: None,
             packer: Packer::Output,
             include: vec![],
+            sources: None,
             watch: vec![],
             ignore: vec![],
             timeout: TIMEOUT,

@@ -1,6 +1,8 @@
 //! Parses `dhow.toml`, which overrides how a component is built.
 
+use crate::docker::Patterns;
 use serde::Deserialize;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 #[derive(Debug, Default, Deserialize)]
@@ -28,6 +30,10 @@ pub struct App {
 pub struct Build {
     pub command: Option<String>,
     pub output: Option<String>,
+    /// The variables of the build's commands.
+    pub env: BTreeMap<String, String>,
+    /// Patterns of the files that an image may have. If present, the build also obeys `.dockerignore`.
+    pub sources: Option<Vec<String>>,
     pub watch: Vec<String>,
     pub ignore: Vec<String>,
     pub timeout_seconds: Option<u32>,
@@ -47,7 +53,7 @@ impl Settings {
 
     pub fn parse(text: &str) -> Result<Self, String> {
         let settings: Self = toml::from_str(text).map_err(|err| err.to_string().trim_end().to_owned())?;
-        let Build { output, watch, ignore, timeout_seconds, .. } = &settings.build;
+        let Build { output, watch, ignore, timeout_seconds, sources, env, .. } = &settings.build;
         for pattern in watch.iter().chain(ignore).chain(output) {
             if pattern.trim().is_empty() || pattern.contains('\\') {
                 return Err(format!(
@@ -55,6 +61,12 @@ impl Settings {
                 ));
             }
             glob::Pattern::new(pattern).map_err(|err| format!("`{pattern}` is not a valid pattern: {}", err.msg))?;
+        }
+        Patterns::of_sources(sources.as_deref().unwrap_or_default()).map_err(|it| format!("`sources`: {it}"))?;
+        let is_invalid =
+            |name: &str, value: &str| name.is_empty() || name.contains(['=', '\0']) || value.contains('\0');
+        if let Some((name, _)) = env.iter().find(|(name, value)| is_invalid(name, value)) {
+            return Err(format!("`{name}` in `env` is not a valid variable"));
         }
         if *timeout_seconds == Some(0) {
             return Err("`timeout-seconds` must be at least 1".to_owned());

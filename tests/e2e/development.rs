@@ -516,6 +516,33 @@ fn each_build_names_the_same_ignored_files() {
 }
 
 #[test]
+fn an_image_lacks_what_the_docker_image_would_lack() {
+    let prelude = r#"mkdir -p web/old; touch web/a.js web/dev.js web/old/b.js
+        printf 'web/dev.js\nweb/old\nweb/made.js\n' >.dockerignore
+        echo 'test -e web/made.js || touch web/made.js; mkdir -p .dhow/image; cp -r src/app.wasm web .dhow/image' >make
+        printf "[build]\noutput = '.dhow/image'\ncommand = 'sh make'\n$0" >dhow.toml"#;
+    let omitted = "note: left out, because of .dockerignore or `sources`: ";
+    for (settings, start, named, packed) in [
+        ("", "warning: packed, although Docker ignores them: ", "web/dev.js, web/old/", "a.js dev.js made.js old/b.js"),
+        ("sources = ['.']", omitted, "web/dev.js, web/old/", "a.js made.js"),
+        ("sources = ['.']\n[app]\ninclude = ['web', 'web/dev.js']", omitted, "web/old/", "a.js dev.js made.js"),
+        ("sources = ['src']", omitted, "web/", "made.js"),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = Folder::new(dir.path(), &[]);
+        folder.save_program("tests/guests/ledger.wasm", 1);
+        Command::new("sh").args(["-ec", prelude, settings]).current_dir(&folder.0).try_run().unwrap();
+        for _ in 0..2 {
+            let (is_built, report) = folder.run(None, &["build"]);
+            assert!(is_built && report.contains(&format!("{start}{named}\n")), "{settings}: {report}");
+            let files = ["a.js", "dev.js", "made.js", "old/b.js"].into_iter();
+            let found: Vec<_> = files.filter(|file| folder.0.join(".dhow/image/web").join(file).exists()).collect();
+            assert_eq!(found.join(" "), packed, "{settings}");
+        }
+    }
+}
+
+#[test]
 fn dev_starts_and_stops_a_cluster_and_can_keep_volumes() {
     let dir = tempfile::tempdir().unwrap();
     let folder = visits(dir.path());

@@ -57,6 +57,8 @@ pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Resu
             || tree.kind(&path.join("CACHEDIR.TAG")).is_some()
     };
     let (mut packed, mut omitted) = (selection::included(selection, patterns)?, BTreeSet::new());
+    // The driver also compiles the files, and copies them into local packages.
+    packed.retain(|file| !tree.is_withheld(file));
     for path in selection::walk(tree, Path::new(""), &skips)? {
         match tree.kind(&path) {
             _ if packed.contains(&path) || tree.is_withheld(&path) => {}
@@ -91,6 +93,7 @@ mod tests {
             ("a.db d/prod.env link", "", "", "not packed: a.db, d/prod.env, link\n"),
             ("env.js env.production a.env.local", "", "env.js", "not packed: a.env.local, env.production\n"),
             ("a.db .env", "a.db .env", ".env a.db", ""),
+            ("d/a d/secret", "d", "d/a", ""),
         ] {
             let (found, messages) = run(select, files, patterns).unwrap();
             assert_eq!(found, packed, "{files}");

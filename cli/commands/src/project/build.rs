@@ -60,13 +60,13 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         output::note(format!("building {name}"));
         let began = Instant::now();
         let mut messages = tempfile::tempfile().context("creating a temporary file")?;
-        let mut ignored = Ignored::find(directory, recipe.packing());
+        let mut ignored = Ignored::find(directory, recipe.packing())?;
         ignored.allow_earlier_products();
         add_files(&directory.join(BUILD_DIRECTORY), ignored.list().as_slice())?;
         let ran = run_with_selection(component, &messages, &ignored).await;
         // A file that was left out may be the reason for a failure.
-        if ignored.packing.packer.embeds() {
-            ignored.report(&ignored.packing.embedded(&ignored.all));
+        if ran.is_err() && ignored.packing.packer.embeds() {
+            ignored.report(&[]);
         }
         ran?;
         output::note(format!("built {name} in {:.1} s", began.elapsed().as_secs_f32()));
@@ -78,14 +78,12 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
         let result = locate(component, &text)?;
         check_programs(directory, &result)?;
         if result == *directory && site::is_site(directory) {
-            ignored = Ignored::find(directory, Packing { packer: Packer::OwnSite, ..recipe.packing() });
+            ignored = Ignored::find(directory, Packing { packer: Packer::OwnSite, ..recipe.packing() })?;
         }
         let image = pack(directory, &result, &ignored).await?;
-        if !ignored.packing.packer.embeds() {
-            ignored.report(&image.selected);
-        }
+        ignored.report(&image.selected);
         if !recipe.steps.is_empty() {
-            add_files(&directory.join(BUILD_DIRECTORY), ignored.products(&image.selected).as_slice())?;
+            add_files(&directory.join(BUILD_DIRECTORY), ignored.products(&image.selected)?.as_slice())?;
         }
         anyhow::Ok(image)
     };
@@ -181,7 +179,7 @@ async fn pack(directory: &Path, result: &Path, ignored: &Ignored<'_>) -> anyhow:
         copy(result, published.path(), &mut keeps).context("collecting the image's files")?;
         if is_site && !site::is_site(published.path()) {
             ignored.report(&selected);
-            bail!("Git ignores the site's index.html");
+            bail!("Git or Docker ignores the site's index.html");
         }
         Image::load(published.path()).await?
     } else {

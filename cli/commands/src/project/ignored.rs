@@ -1,12 +1,14 @@
-//! Finds the files that Git ignores, and keeps them out of an image. [`Packing`] has the rule.
+//! Finds the files that Git or Docker ignores, and keeps them out of an image. [`Packing`] has the rule.
 
 use super::{DEPTH_MAX, git, with_gitignore};
 use crate::output;
 use dhow_cli_core::project::ignore::Rules;
-use dhow_languages::packing::{Packer, Packing, WITHHELD};
+use dhow_languages::docker::Context;
+use dhow_languages::packing::{EXCLUDED, Packer, Packing, WITHHELD};
 use dhow_languages::recipe::BUILD_DIRECTORY;
 use dhow_languages::templates::File;
 use dhow_languages::tools::Toolchain;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -22,70 +24,134 @@ type Times = BTreeMap<PathBuf, Option<i64>>;
 pub(super) struct Ignored<'a> {
     directory: &'a Path,
     pub(super) packing: Packing,
-    sources: BTreeSet<PathBuf>,
-    pub(super) all: BTreeSet<PathBuf>,
-    /// The files that must stay out.
+    git: Division,
+    /// Applies only with the setting `sources`.
+    docker: Division,
+}
+
+/// The files, as one tool's rules divide them.
+struct Division {
+    kept: BTreeSet<PathBuf>,
+    ignored: BTreeSet<PathBuf>,
+    /// The ignored files that no pattern asks for.
     withheld: Times,
 }
 
 impl<'a> Ignored<'a> {
-    pub(super) fn find(directory: &'a Path, packing: Packing) -> Self {
+    pub(super) fn find(directory: &'a Path, packing: Packing) -> anyhow::Result<Self> {
         let listing = if packing.is_empty() { Listing::default() } else { Listing::of(directory, &packing) };
-        let Listing { sources, ignored, mut links } = listing;
-        let mut withheld = BTreeSet::from_iter(packing.withheld(&sources, ignored.clone()));
-        links.retain(|link| resolve(directory, link).is_some_and(|it| withheld.contains(&it)) && !packing.names(link));
-        withheld.extend(links.iter().cloned());
-        let withheld = withheld.into_iter().map(|file| (file.clone(), modified_ns(&directory.join(file)))).collect();
-        Self { directory, packing, sources, all: ignored.into_iter().chain(links).collect(), withheld }
+        let read = |file: &str| Some(String::from_utf8_lossy(&std::fs::read(directory.join(file)).ok()?).into_owned());
+        let context = match Context::read(&read, packing.sources.as_deref()) {
+            Err(problem) if packing.sources.is_some() => anyhow::bail!(problem),
+            context => context.unwrap_or_default(),
+        };
+        let files = listing.sources.iter().chain(&listing.ignored).cloned();
+        let (excluded, copied): (Vec<_>, Vec<_>) = files.partition(|file| context.excludes(file));
+        let in_docker =
+            Listing { sources: BTreeSet::from_iter(copied), ignored: excluded, links: listing.links.clone() };
+        let docker = Division::new(directory, &packing, in_docker);
+        let git = Division::new(directory, &packing, listing);
+        Ok(Self { directory, packing, git, docker })
     }
 
     pub(super) fn allow_earlier_products(&mut self) {
         let text = std::fs::read(self.directory.join(BUILD_DIRECTORY).join(PRODUCTS)).unwrap_or_default();
         let products: Times = serde_json::from_slice(&text).unwrap_or_default();
-        self.withheld.retain(|file, time| products.get(file) != Some(&*time));
+        for division in [&mut self.git, &mut self.docker] {
+            division.withheld.retain(|file, time| products.get(file) != Some(&*time));
+        }
     }
 
     /// The record of the selected files that were packed only because a build has written them.
-    pub(super) fn products(&self, selected: &[PathBuf]) -> Option<File> {
-        let withheld = self.withheld();
-        let is_new = |file: &&PathBuf| self.all.contains(*file) || !self.sources.contains(*file);
-        let packed = selected.iter().filter(is_new).filter(|file| !withheld.contains(*file)).cloned().collect();
-        let products = self.packing.withheld(&self.sources, packed);
-        let times = products.iter().map(|file| (file.to_string_lossy(), modified_ns(&self.directory.join(file))));
-        (!products.is_empty() && self.packing.packer != Packer::OwnSite)
-            .then(|| File { path: PRODUCTS, text: times.collect::<serde_json::Value>().to_string() })
+    pub(super) fn products(&self, selected: &[PathBuf]) -> anyhow::Result<Option<File>> {
+        let mut products = self.git.products(self, selected);
+        products.extend(self.docker.products(self, selected));
+        // A compiler does not say which files it has read.
+        if self.packing.packer == Packer::Compiler {
+            let present = Self::find(self.directory, self.packing.clone())?.docker.ignored;
+            products.extend(self.docker.products(self, &Vec::from_iter(present)));
+        }
+        let times: Times =
+            products.iter().map(|file| (file.clone(), modified_ns(&self.directory.join(file)))).collect();
+        let is_needed = !times.is_empty() && self.packing.packer != Packer::OwnSite;
+        Ok(is_needed.then(|| File { path: PRODUCTS, text: as_json(&times).to_string() }))
     }
 
-    /// The list for a build that packs files itself.
+    /// The list for a build that chooses files itself.
     pub(super) fn list(&self) -> Option<File> {
-        self.packing.packer.embeds().then(|| {
-            let times = self.withheld.iter().map(|(file, time)| (file.to_string_lossy(), *time));
-            File { path: WITHHELD, text: times.collect::<serde_json::Value>().to_string() }
-        })
+        if self.packing.packer == Packer::Compiler {
+            let list = json!({"isObeyed": self.packing.sources.is_some(), "files": as_json(&self.docker.withheld)});
+            return Some(File { path: EXCLUDED, text: list.to_string() });
+        }
+        let withheld = self.obeyed().flat_map(|it| &it.withheld);
+        self.packing.packer.embeds().then(|| File { path: WITHHELD, text: as_json(withheld).to_string() })
     }
 
     /// The files that must stay out. Those that the build has written since are its products.
     pub(super) fn withheld(&self) -> BTreeSet<PathBuf> {
-        let unchanged = self.withheld.iter().filter(|(file, time)| modified_ns(&self.directory.join(file)) == **time);
-        unchanged.map(|(file, _)| file.clone()).collect()
+        self.obeyed().flat_map(|it| it.unchanged(self.directory)).collect()
     }
 
     /// Whether files in a folder must stay out, or would have to if they were ignored.
     pub(super) fn may_withhold_in(&self, folder: &Path) -> bool {
-        self.sources.iter().chain(self.withheld.keys()).any(|file| file.starts_with(folder))
+        let files = self.git.kept.iter().chain(self.git.withheld.keys());
+        files.chain(self.docker.withheld.keys()).any(|file| file.starts_with(folder))
     }
 
-    /// Names the ignored files among those that the build has selected.
-    pub(super) fn report(&self, selected: &[PathBuf]) {
-        let withheld = self.withheld();
-        let ignored = selected.iter().filter(|file| self.all.contains(*file)).cloned();
-        let (omitted, packed): (BTreeSet<_>, _) = ignored.partition(|file| withheld.contains(file));
-        self.packing
-            .note(packed)
-            .into_iter()
-            .chain(self.packing.warning(&self.sources, &omitted))
-            .for_each(output::note);
+    /// Names the ignored files among those that the build has selected, as far as its image tells.
+    pub(super) fn report(&self, in_image: &[PathBuf]) {
+        let mut selected: BTreeSet<_> = in_image.iter().cloned().collect();
+        if self.packing.packer.embeds() {
+            selected.extend(self.packing.embedded(&self.git.ignored));
+            // Files that are packed need no estimate if the image lists them.
+            if self.packing.sources.is_some() || in_image.is_empty() {
+                selected.extend(self.packing.embedded(&self.docker.ignored));
+            }
+        }
+        let omitted = &selected & &self.git.unchanged(self.directory);
+        let excluded = &(&selected & &self.docker.unchanged(self.directory)) - &omitted;
+        let packed = &(&selected - &self.withheld()) - &excluded;
+        let only_in_docker = &self.docker.ignored - &self.git.ignored;
+        let remarks = [
+            self.packing.note("Git", &packed & &self.git.ignored),
+            self.packing.note("Docker", &packed & &only_in_docker),
+            self.packing.warning(&self.git.kept, &omitted),
+            self.packing.docker_remark(&self.docker.kept, &excluded),
+        ];
+        remarks.into_iter().flatten().for_each(output::note);
     }
+
+    fn obeyed(&self) -> impl Iterator<Item = &Division> {
+        [&self.git].into_iter().chain(self.packing.sources.as_ref().map(|_| &self.docker))
+    }
+}
+
+impl Division {
+    fn new(directory: &Path, packing: &Packing, Listing { sources, ignored, mut links }: Listing) -> Self {
+        let mut withheld = BTreeSet::from_iter(packing.withheld(&sources, ignored.clone()));
+        links.retain(|link| resolve(directory, link).is_some_and(|it| withheld.contains(&it)) && !packing.names(link));
+        withheld.extend(links.iter().cloned());
+        let withheld = withheld.into_iter().map(|file| (file.clone(), modified_ns(&directory.join(file)))).collect();
+        Self { kept: sources, ignored: ignored.into_iter().chain(links).collect(), withheld }
+    }
+
+    /// The withheld files that the build has not written.
+    fn unchanged(&self, directory: &Path) -> BTreeSet<PathBuf> {
+        let unchanged = self.withheld.iter().filter(|(file, time)| modified_ns(&directory.join(file)) == **time);
+        unchanged.map(|(file, _)| file.clone()).collect()
+    }
+
+    /// The selected files that would be withheld if a build had not written them.
+    fn products(&self, Ignored { directory, packing, .. }: &Ignored<'_>, selected: &[PathBuf]) -> Vec<PathBuf> {
+        let unchanged = self.unchanged(directory);
+        let is_new = |file: &&PathBuf| self.ignored.contains(*file) || !self.kept.contains(*file);
+        let written = selected.iter().filter(is_new).filter(|file| !unchanged.contains(*file));
+        packing.withheld(&self.kept, written.cloned().collect())
+    }
+}
+
+fn as_json<'a>(times: impl IntoIterator<Item = (&'a PathBuf, &'a Option<i64>)>) -> serde_json::Value {
+    times.into_iter().map(|(file, time)| (file.to_string_lossy(), *time)).collect()
 }
 
 /// Lists the files of a folder that Git does not ignore, and those that it does. `directory` must be canonical.

@@ -103,7 +103,8 @@ mod tests {
             let output = shell.output().await.unwrap();
             (output.status.success(), String::from_utf8([output.stderr, output.stdout].concat()).unwrap())
         };
-        let ignored = Ignored::find(project.path(), Packing { include: vec!["*.js".to_owned()], ..Packing::default() });
+        let packing = Packing { include: vec!["*.js".to_owned()], ..Packing::default() };
+        let ignored = Ignored::find(project.path(), packing).unwrap();
         let driver = async {
             assert_eq!(ask("touch a.js 'b c.js'").await, (true, "a.js\0b c.js\0".to_owned()));
             assert!(matches!(ask("rm *.js").await, (false, text) if text.contains("`*.js` matches no file")));

@@ -81,6 +81,7 @@ func main() {
 		}
 		programs, outputs = append(programs, command), append(outputs, file)
 	}
+	hideExcluded(flags, programs)
 	if !strings.Contains(strings.Join(flags, " "), "c-shared") {
 		add(home+"/std", root+"/src")
 		patch(root + "/src")

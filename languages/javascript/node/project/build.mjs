@@ -11,7 +11,7 @@ import {
   PRODUCTION,
   provide,
 } from "./dependencies.mjs";
-import { keptFromDocker, mirror, search, select } from "./files.mjs";
+import { mirror, search, select } from "./files.mjs";
 import { managerOf } from "./managers.mjs";
 import { argumentsOf, locate, unpackedImports } from "./program.mjs";
 import { quote } from "./shell.mjs";
@@ -245,11 +245,6 @@ function warn(files, addons) {
   const userOf = (name) =>
     search(files, /(?<!\.config)\.[cm]?js$/, new RegExp(`["']${name}["'/]`))[0];
   for (const line of describeAddons(addons, userOf)) console.error(line);
-  const kept = keptFromDocker([...files.keys()], read(".dockerignore") ?? "");
-  if (kept.length > 0)
-    console.error(
-      `warning: the image has ${kept.join(", ")}, which .dockerignore excludes\nhint: let Git ignore the files that hold secrets`,
-    );
   const keys = search(
     files,
     /\.(json|key|pem)$|(^|\/)id_\w+$/,

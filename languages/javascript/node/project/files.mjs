@@ -10,9 +10,6 @@ import { below, isFile, remove, write } from "./system.mjs";
 /** Further files in a warning are not named. */
 const NAMED_MAX = 10;
 
-const MAY_BE_SECRET =
-  /secret|credential|passw|token|private|account|local|\.(key|p12|pfx)$/i;
-
 /**
  * Asks `dhow build` for the files to pack.
  * @returns {Files}
@@ -65,36 +62,5 @@ export function search(files, name, text) {
   return [...files]
     .filter(([file, read]) => name.test(file) && text.test(String(read())))
     .map(([file]) => file)
-    .slice(0, NAMED_MAX);
-}
-
-/**
- * Returns the first files that may hold secrets, and that a `.dockerignore` excludes. The build does not leave them out,
- * because that file also lists what a Dockerfile builds.
- * @param {string[]} files
- * @param {string} text
- * @returns {string[]}
- */
-export function keptFromDocker(files, text) {
-  const rules = text.split(/\r?\n/).map((line) => {
-    const [, negation, glob] =
-      /^\s*(!?)(?:\.?\/)?(.*?)\/?\s*$/.exec(line) ?? [];
-    const source = glob
-      .replace(/[$()+.[\\\]^{|}]/g, "\\$&")
-      .replace(
-        /\*\*\/?|[*?]/g,
-        (it) => ({ "*": "[^/]*", "?": "[^/]" })[it] ?? ".*",
-      );
-    return { excludes: !negation, pattern: new RegExp(`^${source}(/|$)`) };
-  });
-  return files
-    .filter(
-      (file) =>
-        MAY_BE_SECRET.test(file) &&
-        !/\.([cm]?[jt]sx?|map|md)$|example/.test(file),
-    )
-    .filter(
-      (file) => rules.findLast(({ pattern }) => pattern.test(file))?.excludes,
-    )
     .slice(0, NAMED_MAX);
 }

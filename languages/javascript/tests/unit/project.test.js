@@ -11,7 +11,6 @@ import {
   findAddons,
   findInstallScripts,
 } from "../../node/project/addons.mjs";
-import { keptFromDocker } from "../../node/project/files.mjs";
 import { managerOf, unlocked } from "../../node/project/managers.mjs";
 import { unpackedImports } from "../../node/project/program.mjs";
 import { plan } from "../../node/project/start.mjs";
@@ -289,15 +288,4 @@ test("a lock file that lacks a range is noticed", () => {
     ["pnpm", "lockfileVersion: 9", []],
   ])
     assert.deepEqual(unlocked(wanted, { name, lock: "lock" }, text), stale);
-});
-
-test("possible secrets that Docker leaves out are named", () => {
-  const files = ["secrets.json", "a/b.key", "a/c.key", "token.js", "b.json"];
-  for (const [text, named] of [
-    ["", []],
-    ["# all\r\n/secrets.json\r\n*.key", ["secrets.json"]],
-    ["**/*.key\n!a/c.key", ["a/b.key"]],
-    ["a/\n*.js\nb.json", ["a/b.key", "a/c.key"]],
-  ])
-    assert.deepEqual(keptFromDocker(files, text), named);
 });
