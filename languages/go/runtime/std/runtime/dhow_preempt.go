@@ -69,6 +69,11 @@ func pollIfDue() {
 	sched.lastpoll.Store(nanotime())
 }
 
+// pollWork tells the garbage collector's idle worker to stop, also when the time slice is over.
+func pollWork() bool {
+	return nextWorkBatch() || pollQueues()
+}
+
 // nextWorkBatch starts a batch, and reports whether the time slice is over.
 func nextWorkBatch() bool {
 	now, size := nanotime(), 0

@@ -9,6 +9,11 @@ func syscall_sleepGoroutine(ns int64) {
 	timeSleep(ns)
 }
 
+//go:linkname poll_descriptorOf internal/poll.descriptorOf
+func poll_descriptorOf(pd *pollDesc) int {
+	return int(pd.fd)
+}
+
 // poll_parkReader is poll_runtime_pollWait without a subscription on the node.
 //
 //go:linkname poll_parkReader internal/poll.parkReader

@@ -1,4 +1,4 @@
-// Gives package syscall the identity and the paths of an ordinary process.
+// Gives package syscall the paths of an ordinary process.
 
 package syscall
 
@@ -8,32 +8,6 @@ import (
 	"unsafe"
 )
 
-// DeliverSignal is set if the program imports os/signal. It reports whether the program survives the signal.
-var DeliverSignal func(Signal) bool
-
-func init() {
-	// Container runtimes set this variable, and os.UserHomeDir fails without it.
-	if _, isSet := Getenv("HOME"); !isSet {
-		Setenv("HOME", "/")
-	}
-}
-
-// Kill sends a signal to the program itself, which is the only process.
-func Kill(pid int, signal Signal) error {
-	isOwn := pid <= 0 || pid == Getpid()
-	if isOwn && (signal == 0 || signal != SIGKILL && DeliverSignal != nil && DeliverSignal(signal)) {
-		return nil
-	}
-	return wasi_Kill(pid, signal)
-}
-
-func hostname() string {
-	if name, _ := Getenv("HOSTNAME"); name != "" {
-		return name
-	}
-	return "localhost"
-}
-
 // hasOneTree reports whether the node resolves ".." across mounts, as it does since 0.7.
 var hasOneTree = sync.OnceValue(func() bool {
 	var st Stat_t
@@ -41,29 +15,44 @@ var hasOneTree = sync.OnceValue(func() bool {
 		path_filestat_get(preopens[0].fd, 0, unsafe.StringData(".."), 2, unsafe.Pointer(&st)) == 0
 })
 
-// preparePath leaves ".." to the node. Go's own function drops the name before it, which may be a symbolic link.
+// preparePath returns the directory that the node has opened for a path, and the rest of the path.
+//
+// Go's own function drops the name before "..", which may be a symbolic link, and looks for /database in a mount at /data.
 func preparePath(path string) (int32, *byte, size) {
-	if stringslite.Index(path, "..") < 0 || !hasOneTree() {
-		return wasi_preparePath(path)
-	}
 	if !isAbs(path) {
 		path = cwd + "/" + path
 	}
+	directory := opendir{fd: -1}
+	if stringslite.Index(path, "..") >= 0 && hasOneTree() {
+		directory = preopens[0]
+	} else {
+		path = joinPath("/", path)
+		for _, p := range preopens {
+			if len(p.name) > len(directory.name) && isWithin(path, p.name) {
+				directory = p
+			}
+		}
+	}
+	path = path[len(directory.name):]
 	for isAbs(path) {
 		path = path[1:]
 	}
-	return preopens[0].fd, unsafe.StringData(path), size(len(path))
+	if path == "" {
+		path = "."
+	}
+	return directory.fd, unsafe.StringData(path), size(len(path))
 }
 
-// endsAtSlash reports whether a prefix of a path is a whole directory. Go would look for /database in a mount at /data.
-func endsAtSlash(path, prefix string) bool {
-	return len(path) == len(prefix) || prefix[len(prefix)-1] == '/' || path[len(prefix)] == '/'
+// isWithin reports whether a clean path is a directory or is below it.
+func isWithin(path, directory string) bool {
+	rest, hasPrefix := stringslite.CutPrefix(path, directory)
+	return hasPrefix && (rest == "" || isAbs(rest) || isDir(directory))
 }
 
 // IsInMount reports whether a clean absolute path is in a directory that the node has opened, other than the root.
 func IsInMount(path string) bool {
 	for _, p := range preopens {
-		if len(p.name) > 1 && len(path) >= len(p.name) && path[:len(p.name)] == p.name && endsAtSlash(path, p.name) {
+		if len(p.name) > 1 && isWithin(path, p.name) {
 			return true
 		}
 	}

@@ -67,6 +67,8 @@ func dispatch(trap uintptr, a [6]uintptr) (int, error) {
 		return 0, statInto(a[2], func(st *Stat_t) error { return Fstatat(fd, stringAt(a[1]), st, int(a[3])) })
 	case SYS_FCHMOD:
 		return 0, Fchmod(fd, uint32(a[1]))
+	case SYS_FCHOWN:
+		return 0, Fchown(fd, int(int32(a[1])), int(int32(a[2])))
 	case SYS_CHDIR:
 		return 0, Chdir(stringAt(a[0]))
 	case SYS_GETCWD:
@@ -130,6 +132,10 @@ func dispatchPath(trap uintptr, a [6]uintptr) (int, error) {
 		return 0, access(stringAt(a[1]), a[2])
 	case trap == SYS_FCHMODAT:
 		return 0, Chmod(stringAt(a[1]), uint32(a[2]))
+	case trap == SYS_FCHOWNAT && a[4] == _AT_SYMLINK_NOFOLLOW:
+		return 0, Lchown(stringAt(a[1]), int(int32(a[2])), int(int32(a[3])))
+	case trap == SYS_FCHOWNAT:
+		return 0, Chown(stringAt(a[1]), int(int32(a[2])), int(int32(a[3])))
 	}
 	return 0, ENOSYS
 }

@@ -328,9 +328,7 @@ func followLinks(path string, followsLast bool) (real string, version fileVersio
 
 // isAboveMount reports whether a clean path leads to a mount. A node before 0.7 has no such directories.
 func isAboveMount(path string) bool {
-	return slices.ContainsFunc(preopens, func(p opendir) bool {
-		return stringslite.HasPrefix(p.name, path) && endsAtSlash(p.name, path)
-	})
+	return slices.ContainsFunc(preopens, func(p opendir) bool { return isWithin(p.name, path) })
 }
 
 // listInodes returns the inodes in a directory by name.

@@ -9,6 +9,9 @@ import (
 
 // These are defined in package runtime.
 
+//go:linkname descriptorOf
+func descriptorOf(ctx uintptr) int
+
 //go:linkname parkReader
 func parkReader(ctx uintptr) int
 
@@ -17,10 +20,10 @@ func wakeReader(ctx uintptr)
 
 // await is runtime_pollWait, also for descriptors that the node cannot poll.
 func (pd *pollDesc) await(mode int) int {
-	if mode == 'r' && syscall.IsNotifier(pd.fd) {
-		ctx := pd.runtimeCtx
-		defer syscall.WatchNotifier(pd.fd, func() { wakeReader(ctx) })()
+	ctx := pd.runtimeCtx
+	if fd := descriptorOf(ctx); mode == 'r' && syscall.IsNotifier(fd) {
+		defer syscall.WatchNotifier(fd, func() { wakeReader(ctx) })()
 		return parkReader(ctx)
 	}
-	return runtime_pollWait(pd.runtimeCtx, mode)
+	return runtime_pollWait(ctx, mode)
 }

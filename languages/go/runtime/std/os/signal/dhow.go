@@ -13,6 +13,13 @@ func stopNotice() int32
 
 var ignored [numSig]bool
 
+func startIgnoring(number int)  { ignored[number] = true }
+func stopIgnoring(number int)   { ignored[number] = false }
+func isIgnored(number int) bool { return ignored[number] }
+
+// awaitDeliveries has nothing to wait for, because deliver queues no signal.
+func awaitDeliveries() {}
+
 // watchStopNotice runs even if the program never calls Notify: the node waits for every program that imports the notice.
 func watchStopNotice() {
 	syscall.DeliverSignal = deliver
@@ -27,8 +34,8 @@ func watchStopNotice() {
 func deliver(signal syscall.Signal) bool {
 	number := signum(signal)
 	handlers.Lock()
-	survives := number < 0 || ignored[number] || handlers.ref[number] > 0
+	isHandled := number < 0 || ignored[number] || handlers.ref[number] > 0
 	handlers.Unlock()
 	process(signal)
-	return survives
+	return isHandled
 }
