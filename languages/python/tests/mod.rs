@@ -29,10 +29,12 @@ const MERGE: &str = "cp ../py-sqlite/web.py sqlite_web.py; cd ../py-postgres
 const PREBUILT: &str = "[build]\ncommand = 'true'\noutput = 'app.wasm'\n";
 /// Makes a project use the packages and the program of `py-app`.
 const REUSE_BUILD: &str = "ln -s ../py-app/.dhow ../py-app/app.wasm .; rm pyproject.toml; cp ../py-app/dhow.toml .";
-/// Changes a packed file.
-const REWRITE: &str = "import os; print('end', file=open(file='static/page.css', mode='a'), flush=True)
+/// Changes packed files, and a packed directory.
+const REWRITE: &str = "import io, os, shutil; print('end', file=open(file='static/page.css', mode='a'), flush=True)
 os.rename(src='static/page.css', dst='static/moved'); text = open('static/moved').read()
-print('teal' in text and text.endswith('end\\n'), os.listdir('static'))";
+io.FileIO('templates/page.html', 'w').write(b'new'); shutil.move('shop', 'store')
+print('teal' in text and text.endswith('end\\n'), os.listdir('static'), open('templates/page.html').read(),
+    os.path.exists('shop'), os.path.exists('store/urls.py'))";
 /// Django has no type annotations.
 const LINT: &str = r#""$TOOLS/bin/ruff" check --extend-exclude .dhow; "$TOOLS/bin/ruff" format --diff ./*.py shop
     printf 'follow_imports = "silent"\n[[tool.mypy.overrides]]\nmodule = "django.*"
@@ -175,7 +177,7 @@ fn check_commands(trial: &Trial) {
         ("module", &["python3", "-u", "-m", "calendar", "2024", "2"], 0, "February 2024"),
         ("error", &["python", "-c", "1 / 0"], 1, "ZeroDivisionError"),
         ("hook", &["python", "-c", "import sys; sys.excepthook = lambda *e: print('got', e[1]); 1 / 0"], 1, "got div"),
-        ("rewrite", &["python", "-c", REWRITE], 0, "True ['moved']"),
+        ("rewrite", &["python", "-c", REWRITE], 0, "True ['moved'] new False True"),
         ("server", &["gunicorn", "web:app"], 127, "remove the container's `command`"),
     ] {
         let found = run_job(trial, name, pod(&[]), command);

@@ -1,22 +1,24 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """Modules and functions of Linux that WASI lacks. They exist, and their calls fail.
 
-An `import` statement that is prepared for ImportError still gets it, because the
-importer's own fallback works and these modules do not.
+An importer that is prepared for ImportError still gets it, because its own fallback works
+and these modules do not.
 """
 
-import dis
 import errno
 import functools
 import importlib.util
 import os
 import shutil
 import signal
+import socket
 import sys
 from collections.abc import Callable
 from importlib.machinery import ModuleSpec
 from types import FrameType, ModuleType
 from typing import Any, NoReturn
+
+from . import fallbacks
 
 # The functions of `os`, by the error that they report.
 OS_FUNCTIONS = {
@@ -64,8 +66,8 @@ CONSTANTS = {
     "ISIG=1 ICANON=2 ECHO=8 VTIME=5 VMIN=6 TIOCGWINSZ=21523 TIOCSWINSZ=21524 "
     "FIONREAD=21531",
 }
-# The names by which a handler catches ImportError.
-CATCHERS = {"BaseException", "Exception", "ImportError", "ModuleNotFoundError"}
+# The C library answers these with ENOPROTOOPT.
+SOCKET_OPTIONS = {"SO_BROADCAST": 6, "SO_LINGER": 13, "SO_REUSEPORT": 15}
 
 
 class _Refusal(type):
@@ -82,13 +84,13 @@ class _Refusal(type):
 def install(is_in_project: Callable[[str], object]) -> None:
     sys.meta_path.insert(0, _Finder(is_in_project))
     for code, names in OS_FUNCTIONS.items():
-        for name in names.split():
-            vars(os)[name] = _function(f"os.{name}", code)
-    vars(os).update(WNOHANG=1, register_at_fork=lambda **_: None)
-    vars(shutil)["disk_usage"] = _function("shutil.disk_usage")
-    for name in ("alarm", "setitimer"):
-        vars(signal)[name] = _function(f"signal.{name}")
-    vars(signal).update(ITIMER_REAL=0, ITIMER_VIRTUAL=1, ITIMER_PROF=2)
+        fallbacks.offer(os, {it: _function(f"os.{it}", code) for it in names.split()})
+    fallbacks.offer(os, {"WNOHANG": 1, "register_at_fork": lambda **_: None})
+    fallbacks.offer(shutil, {"disk_usage": _function("shutil.disk_usage")})
+    timers = {it: _function(f"signal.{it}") for it in ("alarm", "setitimer")}
+    fallbacks.offer(signal, timers)
+    fallbacks.offer(signal, {"ITIMER_REAL": 0, "ITIMER_VIRTUAL": 1, "ITIMER_PROF": 2})
+    fallbacks.offer(socket, SOCKET_OPTIONS)
     # `multiprocessing` imports these. Its users know systems without semaphores.
     for name, members in {
         "_multiprocessing": "SemLock sem_unlink",
@@ -101,8 +103,23 @@ def install(is_in_project: Callable[[str], object]) -> None:
 def hide() -> None:
     """Makes the next importer ask the finder, which looks at its statement."""
     for name in MODULES:
-        if isinstance(getattr(sys.modules.get(name), "__loader__", None), _Finder):
+        if _is_stand_in(sys.modules.get(name)):
             del sys.modules[name]
+
+
+def blame(error: Exception, importer: FrameType) -> None:
+    """Raises ImportError for an optional module whose code has failed on one of ours."""
+    owner = getattr(error, "obj", None)
+    is_missing = isinstance(error, AttributeError) and (
+        _is_stand_in(owner) or isinstance(owner, _Refusal)
+    )
+    is_refused = getattr(error, "is_refusal", False)
+    if (is_missing or is_refused) and fallbacks.is_import_optional(importer):
+        raise ImportError(str(error)) from error
+
+
+def _is_stand_in(module: object) -> bool:
+    return isinstance(getattr(module, "__loader__", None), _Finder)
 
 
 class _Finder:
@@ -112,10 +129,10 @@ class _Finder:
     def find_spec(self, name: str, *_: object) -> ModuleSpec | None:
         if name not in MODULES or self.is_in_project(name):
             return None
-        frame = sys._getframe(1)
-        while frame.f_back and frame.f_code.co_filename.startswith("<frozen importlib"):
-            frame = frame.f_back
-        if _has_fallback(frame):
+        # A caller of `importlib.util.find_spec` has a fallback too.
+        if sys._getframe(2).f_code.co_name == "find_spec":
+            return None
+        if fallbacks.is_import_optional(sys._getframe(1)):
             raise ModuleNotFoundError(f"No module named '{name}'", name=name)
         loader: Any = self
         return importlib.util.spec_from_loader(
@@ -127,20 +144,6 @@ class _Finder:
 
     def exec_module(self, module: ModuleType) -> None:
         """`create_module` has filled it."""
-
-
-def _has_fallback(frame: FrameType) -> bool:
-    """Whether the frame runs an `import` statement within a `try` or a `suppress`."""
-    code, at = frame.f_code, frame.f_lasti
-    if dis.opname[code.co_code[at]] != "IMPORT_NAME":
-        return False
-    for entry in vars(dis)["_parse_exception_table"](code):
-        if entry.start <= at < entry.end:
-            first, second = code.co_code[entry.target : entry.target + 4 : 2]
-            is_bare = dis.opname[second] == "POP_TOP"
-            is_handler = dis.opname[first] == "PUSH_EXC_INFO"
-            return is_handler and (is_bare or not CATCHERS.isdisjoint(code.co_names))
-    return False
 
 
 @functools.cache
@@ -174,4 +177,6 @@ def _function(name: str, code: int = errno.ENOSYS) -> Callable[..., NoReturn]:
 
 
 def _refuse(name: str, code: int) -> NoReturn:
-    raise OSError(code, f"{os.strerror(code)}: Python on Dhow lacks `{name}`")
+    error = OSError(code, f"{os.strerror(code)}: Python on Dhow lacks `{name}`")
+    vars(error)["is_refusal"] = name.partition(".")[0] in MODULES
+    raise error

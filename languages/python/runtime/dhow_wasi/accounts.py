@@ -1,8 +1,8 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """The modules `pwd` and `grp`, and the identifiers in `os`.
 
-WASI has no users, and reports 0 as the owner of each file. The program is `nobody`, so that
-it does not try what only root may do.
+WASI has no users, and reports 0 as the owner of each file. So the program is the first
+process of a container whose user is root, and which has no capabilities.
 """
 
 import errno
@@ -13,8 +13,9 @@ from collections.abc import Callable
 from types import ModuleType
 from typing import Any, NamedTuple
 
-NOBODY = 65534
-NAMES = {0: "root", NOBODY: "nobody"}
+from . import fallbacks
+
+HOME = "/"
 
 
 class User(NamedTuple):
@@ -35,18 +36,24 @@ class Group(NamedTuple):
 
 
 def install() -> None:
-    users = [User(v, "x", k, k, v, "/", "/sbin/nologin") for k, v in NAMES.items()]
+    users = [User("root", "x", 0, 0, "root", HOME, "/sbin/nologin")]
     pwd = sys.modules["pwd"] = ModuleType("pwd")
     vars(pwd).update(getpwnam=_lookup(users, 0), getpwuid=_lookup(users, 2))
     vars(pwd).update(getpwall=users.copy, struct_passwd=User)
-    groups = [Group(name, "x", number, []) for number, name in NAMES.items()]
+    groups = [Group("root", "x", 0, [])]
     grp = sys.modules["grp"] = ModuleType("grp")
     vars(grp).update(getgrnam=_lookup(groups, 0), getgrgid=_lookup(groups, 2))
     vars(grp).update(getgrall=groups.copy, struct_group=Group)
-    for name in ("getegid", "geteuid", "getgid", "getuid"):
-        vars(os)[name] = lambda: NOBODY
-    vars(os).update(getgroups=lambda: [NOBODY], getppid=lambda: 0)
-    vars(os).update(chown=_chown, fchown=_chown, lchown=_lchown)
+    numbers = ("getegid", "geteuid", "getgid", "getppid", "getuid")
+    fallbacks.offer(os, dict.fromkeys(numbers, lambda: 0))
+    fallbacks.offer(os, {"getgroups": lambda: [0]})
+    fallbacks.offer(os, {"chown": _chown, "fchown": _chown, "lchown": _lchown})
+    vars(os)["getpid"] = staticmethod(lambda: 1)
+    resume()
+
+
+def resume() -> None:
+    os.environ.setdefault("HOME", HOME)
 
 
 def _lookup(entries: list[Any], field: int) -> Callable[[object], Any]:
@@ -55,7 +62,7 @@ def _lookup(entries: list[Any], field: int) -> Callable[[object], Any]:
 
 def _chown(path: Any, uid: int, gid: int, **options: Any) -> None:
     os.stat(path, **options)
-    if not {operator.index(uid), operator.index(gid)} <= {-1, *NAMES}:
+    if not {operator.index(uid), operator.index(gid)} <= {-1, 0}:
         raise OSError(errno.EPERM, os.strerror(errno.EPERM), path)
 
 

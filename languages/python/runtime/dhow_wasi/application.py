@@ -38,6 +38,7 @@ from . import (
     local_time,
     locks,
     loop,
+    processor_time,
     signals,
     snapshot,
     threads,
@@ -84,6 +85,7 @@ class Application:
         signals.install()
         loop.install()
         snapshot.install()
+        processor_time.install()
         local_time.install()
         transfers.install()
         imports.install(settings.get("missing", {}))
@@ -100,6 +102,7 @@ class Application:
         gc.freeze()
 
     def serve(self, incoming: IncomingRequest, out: ResponseOutparam) -> None:
+        processor_time.start()
         request = Request(incoming)
         response = Response(out, request.method)
         try:
@@ -113,8 +116,10 @@ class Application:
             request.close()
             if self.sqlite:
                 self.sqlite.finish()
+            processor_time.stop()
 
     def run(self) -> None:
+        processor_time.start()
         self._resume()
         if self.sqlite:
             atexit.register(self.sqlite.finish)
@@ -136,6 +141,7 @@ class Application:
 
     def _resume(self) -> None:
         files.mount()
+        accounts.resume()
         snapshot.resume()
         local_time.tzset()
         loop.resume()

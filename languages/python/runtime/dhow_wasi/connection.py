@@ -1,6 +1,7 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """An outgoing TCP connection on wasi:sockets, which wasi:tls can take over."""
 
+import contextlib
 import errno
 import os
 import socket
@@ -21,6 +22,7 @@ from wit_world.imports import (
 )
 from wit_world.imports.streams import InputStream, OutputStream, StreamError_Closed
 
+from . import processor_time
 from .http import READ_BYTES, drop
 
 ERRORS = {
@@ -34,6 +36,17 @@ ERRORS = {
     network.ErrorCode.REMOTE_UNREACHABLE: errno.EHOSTUNREACH,
     network.ErrorCode.TIMEOUT: errno.ETIMEDOUT,
 }
+# The options of a socket, each with its name in WASI and the unit of its value there.
+OPTIONS = {
+    (socket.IPPROTO_IP, socket.IP_TTL): ("hop_limit", 1),
+    (socket.IPPROTO_IPV6, socket.IPV6_UNICAST_HOPS): ("hop_limit", 1),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPCNT): ("keep_alive_count", 1),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPIDLE): ("keep_alive_idle_time", 10**9),
+    (socket.IPPROTO_TCP, socket.TCP_KEEPINTVL): ("keep_alive_interval", 10**9),
+    (socket.SOL_SOCKET, socket.SO_KEEPALIVE): ("keep_alive_enabled", 1),
+    (socket.SOL_SOCKET, socket.SO_RCVBUF): ("receive_buffer_size", 1),
+    (socket.SOL_SOCKET, socket.SO_SNDBUF): ("send_buffer_size", 1),
+}
 # How long a closing connection may take to pass on what was written to it.
 LINGER_SECONDS = 5
 
@@ -45,7 +58,7 @@ def wait(pollables: list[poll.Pollable], seconds: float | None) -> None:
         pollables.append(monotonic_clock.subscribe_duration(nanoseconds))
     if not pollables:
         raise RuntimeError("deadlock: nothing can end this wait")
-    poll.poll(pollables)
+    processor_time.idle(poll.poll, pollables)
     drop(*pollables)
 
 
@@ -74,6 +87,8 @@ class Connection:
         self.refusal: str | None = None
         # The arguments of an OSError. The exception's frames would keep the socket open.
         self.failure: tuple[int, str] | None = None
+        # WASI accepts no option while it connects.
+        self.pending_options: dict[tuple[int, int], int] = {}
         self.received = bytearray()
         self.has_ended = self.allows_truncation = False
         packed, port = socket.inet_pton(family, peer[0]), peer[1]
@@ -95,6 +110,22 @@ class Connection:
         host = socket.inet_ntop(self.family, struct.pack(layout, *local.address))
         return (host, local.port, *self.peer[2:])
 
+    def option(self, option: tuple[int, int]) -> int:
+        name, unit = OPTIONS[option]
+        return int(_call(getattr(self.socket, name)) // unit)
+
+    def set_options(self, options: dict[tuple[int, int], int]) -> None:
+        """The C library has checked the values, so only a lost connection refuses them."""
+        self.pending_options |= options
+        while self.pending_options and (self.streams or self.handshake):
+            option, value = self.pending_options.popitem()
+            name, unit = OPTIONS[option]
+            is_flag = name == "keep_alive_enabled"
+            with contextlib.suppress(Err):
+                getattr(self.socket, f"set_{name}")(
+                    bool(value) if is_flag else value * unit
+                )
+
     def check(self) -> None:
         if self.failure:
             raise OSError(*self.failure)
@@ -106,6 +137,7 @@ class Connection:
         if not self.streams and not self.failure:
             try:
                 self.streams = self.socket.finish_connect()
+                self.set_options({})
             except Err as error:
                 if error.value == network.ErrorCode.WOULD_BLOCK:
                     return False

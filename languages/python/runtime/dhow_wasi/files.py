@@ -1,6 +1,7 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """Packs modules and data files into the program, and serves them at their build paths."""
 
+import abc
 import contextlib
 import errno
 import functools
@@ -8,6 +9,7 @@ import gc
 import glob
 import io
 import json
+import operator
 import os
 import stat
 import sys
@@ -17,6 +19,8 @@ import zlib
 from collections.abc import Callable, Iterator
 from types import SimpleNamespace
 from typing import Any, Self, cast
+
+from .builtin_types import replace_methods
 
 ADAPTER = os.path.dirname(os.path.dirname(__file__))
 # Whether `dhow build` has added the adapter, and has chosen the files to pack.
@@ -31,8 +35,13 @@ TOOLS |= {"ensurepip", "idlelib", "pydoc_data", "test", "tkinter", "turtledemo"}
 UNUSED = ("__pycache__", ".so", ".dylib", ".pyd", ".exe", ".pyi", ".pyc", ".po")
 # The ending of an extension that componentize-py has linked into the program.
 LINKED = ".cpython-314-wasm32-wasi.so"
-# The functions that change a file without opening it, and the number of their paths.
-CHANGES = {"remove": 1, "rename": 2, "replace": 2, "truncate": 1, "unlink": 1}
+# The functions that change a file without opening it, and the positions of such paths.
+CHANGES = {
+    **{name: {"path": 0} for name in ("remove", "truncate", "unlink", "utime")},
+    **{name: {"src": 0, "dst": 1} for name in ("link", "rename", "replace")},
+    "symlink": {"dst": 1},
+}
+RAW_FILE = io.FileIO
 BUILT_AT = int(time.time())
 _BUILD_DIRECTORIES = tuple(filter(None, sys.path))
 
@@ -52,7 +61,9 @@ is_command = False
 _is_project_at_root = False
 _libc_chdir = os.chdir
 # `install` would replace these functions if they were globals.
-_libc = SimpleNamespace(lstat=os.lstat, stat=os.stat)
+_libc = SimpleNamespace(
+    lstat=os.lstat, rmdir=os.rmdir, stat=os.stat, stat_entry=os.DirEntry.stat
+)
 # The size and the compressed content of each file.
 _files: dict[str, tuple[int, bytes]] = {}
 _directories: dict[str, set[str]] = {}
@@ -181,6 +192,12 @@ def _stat_target(path: Any, **options: Any) -> os.stat_result:
     return found
 
 
+def _stat_entry(entry: Any, *, follow_symlinks: bool = True) -> Any:
+    if follow_symlinks and entry.is_symlink():
+        return _stat_target(entry.path)
+    return _libc.stat_entry(entry, follow_symlinks=follow_symlinks)
+
+
 def install(roots: list[str]) -> None:
     """Replaces the functions, also in modules that have already imported them."""
     if IS_STAGED:
@@ -202,28 +219,38 @@ def install(roots: list[str]) -> None:
             _Overlay(os.listdir, _listdir),
             _Overlay(os.scandir, _Entries),
             _Overlay(os.mkdir, _mkdir),
+            _Overlay(os.rmdir, _rmdir),
             _Overlay(os.access, lambda _, mode, **__: not mode & os.W_OK),
         )
     }
-    for name, count in CHANGES.items():
+    for name, paths in CHANGES.items():
         real = getattr(os, name)
-        overlays[id(real)] = staticmethod(functools.wraps(real)(_changing(real, count)))
+        overlays[id(real)] = staticmethod(functools.wraps(real)(_changing(real, paths)))
     for kind in ("dir_fd", "effective_ids", "fd", "follow_symlinks"):
         capable = getattr(os, f"supports_{kind}")
         capable |= {overlays[id(it)] for it in capable if id(it) in overlays}
     vars(os).update(chdir=_chdir, fchmod=_fchmod, umask=_umask)
+    vars(os)["chmod"] = staticmethod(_chmod)
+    vars(io)["FileIO"] = FileIO
+    replace_methods(os.DirEntry, {"stat": _stat_entry})
     for names in map(vars, sys.modules.values()):
         names.update(
             {k: overlays[id(v)] for k, v in names.items() if id(v) in overlays}
         )
 
 
-def _changing(real: Callable[..., Any], count: int) -> Callable[..., Any]:
+def _changing(real: Callable[..., Any], paths: dict[str, int]) -> Callable[..., Any]:
     def change(*args: Any, **options: Any) -> Any:
         if all(options[name] is None for name in options if name.endswith("dir_fd")):
-            for path in [*args[:count], *map(options.get, ("path", "src", "dst"))]:
-                if isinstance(path, (str, os.PathLike)):
-                    _unpack(os.fsdecode(path))
+            for name, at in paths.items():
+                path = args[at] if at < len(args) else options.get(name)
+                if not isinstance(path, (str, os.PathLike)):
+                    continue
+                # This is overlayfs's answer, on which `shutil.move` copies the directory.
+                is_renamed = real.__name__ in ("rename", "replace")
+                if is_renamed and os.path.abspath(path) in _directories:
+                    raise OSError(errno.EXDEV, os.strerror(errno.EXDEV), path)
+                _unpack(os.fsdecode(path))
         return real(*args, **options)
 
     return change
@@ -386,9 +413,14 @@ def _open_descriptor(path: str, flags: int, *_: object, **__: object) -> int:
         return os.open(copy.name, flags)
 
 
+def _chmod(path: Any, mode: int, **options: Any) -> None:
+    """It has no effect, because WASI has no modes. An error would stop `shutil.copy`."""
+    operator.index(mode)
+    os.stat(path, **options)
+
+
 def _fchmod(fd: int, mode: int) -> None:
-    """Like `os.chmod`, it has no effect, because WASI has no modes."""
-    os.fstat(fd)
+    _chmod(fd, mode)
 
 
 def _umask(mask: int, /) -> int:
@@ -399,6 +431,19 @@ def _umask(mask: int, /) -> int:
 
 def _mkdir(path: str, *_: object, **__: object) -> None:
     raise OSError(errno.EEXIST, os.strerror(errno.EEXIST), path)
+
+
+def _rmdir(given: str, **_: object) -> None:
+    path = _absolute(given)
+    if _listdir(given):
+        raise OSError(errno.ENOTEMPTY, os.strerror(errno.ENOTEMPTY), given)
+    if not (is_command and is_in_project(path)):
+        raise OSError(errno.EROFS, "The program's own files are read-only", given)
+    with contextlib.suppress(FileNotFoundError):
+        _libc.rmdir(path)
+    del _directories[path]
+    folder, name = os.path.split(path)
+    _directories[folder].remove(name)
 
 
 def _stat(path: str, **_: object) -> os.stat_result:
@@ -418,6 +463,25 @@ def _listdir(path: str) -> list[str]:
     if is_shared and _is_in_container(path):
         names = names.union(cast(_Overlay, os.listdir).real(path))
     return sorted(names)
+
+
+class _FileType(abc.ABCMeta):
+    """Counts the interpreter's own raw files as instances of `FileIO`."""
+
+    def __subclasscheck__(cls, other: type) -> bool:
+        return type.__subclasscheck__(RAW_FILE if cls is FileIO else cls, other)
+
+    def __instancecheck__(cls, value: object) -> bool:
+        return issubclass(value.__class__, cls)
+
+
+class FileIO(io.FileIO, metaclass=_FileType):
+    """The original would miss the packed files, because it does not call `os.open`."""
+
+    def __init__(
+        self, file: Any, mode: str = "r", closefd: bool = True, opener: Any = None
+    ) -> None:
+        super().__init__(file, mode, closefd, opener or os.open)
 
 
 class _Entry:

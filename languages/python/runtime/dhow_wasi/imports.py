@@ -59,6 +59,9 @@ def install(missing: dict[str, str]) -> None:
         absent.hide()
         try:
             exec_adapted(loader, module)
+        except (AttributeError, OSError) as error:
+            absent.blame(error, sys._getframe(1))
+            raise
         finally:
             absent.hide()
 

@@ -147,7 +147,7 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
     def _turn(self, timeout: float | None, is_done: Callable[[], object]) -> None:
         """Runs the loop within a wait of the innermost call."""
         with identity.acting_as(self._calls[-1].caller):
-            self._turn_until(timeout, is_done)
+            waiting.apart(self._turn_until, timeout, is_done)
 
     def _turn_until(self, timeout: float | None, is_done: Callable[[], object]) -> None:
         call, pending = self._calls[-1], len(self._ready)
@@ -205,14 +205,13 @@ def _pool_of(executor: Any) -> Pool:
 
 
 def install() -> None:
-    for module in (asyncio, asyncio.events):
-        vars(module)["new_event_loop"] = Loop
     vars(asyncio).update(EventLoop=Loop, SelectorEventLoop=Loop)
     vars(asyncio.unix_events)["_UnixDefaultEventLoopPolicy"]._loop_factory = Loop
+    # componentize-py has already created a policy, with the original `threading.local`.
+    vars(asyncio.events)["_event_loop_policy"] = None
 
 
 def resume() -> None:
     # componentize-py leaves its loop for WASI 0.3 marked as running.
     asyncio._set_running_loop(None)
     asyncio.set_event_loop(None)
-    vars(asyncio.events)["_event_loop_policy"] = None

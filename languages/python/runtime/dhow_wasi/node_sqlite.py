@@ -9,7 +9,7 @@ import functools
 import re
 import sqlite3
 import time
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 from typing import Any, NoReturn, Self
@@ -18,25 +18,30 @@ from componentize_py_types import Err
 from wit_world.imports import database as node
 
 from . import database_files
-from .sql_text import CHANGES, DATE_FUNCTIONS, TOKEN
+from .sql_text import CACHED_MAX, CHANGES, LOCAL_TIME, TOKEN, Statement, analyze
 
 # The arguments of `connect` after the name.
 OPTIONS = ("timeout", "detect_types", "isolation_level")
 # By SQLite's primary result code.
 ERRORS = {
+    2: sqlite3.InternalError,
     11: sqlite3.DatabaseError,
+    12: sqlite3.InternalError,
     18: sqlite3.DataError,
     19: sqlite3.IntegrityError,
     20: sqlite3.IntegrityError,
-    25: sqlite3.ProgrammingError,
+    21: sqlite3.InterfaceError,
+    25: sqlite3.InterfaceError,
     26: sqlite3.DatabaseError,
 }
-# The functions that a statement calls without parentheses.
-OPERATORS = {"glob", "like", "match", "regexp"}
-# The modifiers of date functions that need the program's time zone.
-LOCAL_TIME = {"'localtime'", "'utc'"}
-# The statements whose analysis is kept, as with `cached_statements`.
-CACHED_MAX = 128
+# Half a year, and a query for the node's offsets from UTC at two times.
+SEASON_SECONDS = 182 * 86400
+OFFSETS = """SELECT unixepoch(?1, 'unixepoch', 'localtime') - ?1,
+    unixepoch(?2, 'unixepoch', 'localtime') - ?2"""
+# The parts of the schema that may compute a local time for other statements.
+SCHEMA = """SELECT type, tbl_name, sql FROM sqlite_schema WHERE sql NOTNULL AND EXISTS (
+    SELECT * FROM sqlite_schema WHERE sql LIKE '%''localtime''%' OR sql LIKE '%''utc''%')"""
+QUERIES = ("SELECT", "VALUES", "WITH")
 LEGACY = -1
 WHY = "this database has full-text search or R-trees, and so uses the node's SQLite"
 
@@ -54,6 +59,8 @@ def extend(factory: type, ours: type) -> Any:
 class Connection(_Base):  # type: ignore[misc]
     _database: node.Connection | None = None
     _autocommit = LEGACY
+    # The names whose change, and those whose mention, needs the program's time zone.
+    _zoned: tuple[set[str], set[str]] | None = None
 
     def __init__(self, database: Any, *args: Any, **options: Any) -> None:
         autocommit = options.pop("autocommit", LEGACY)
@@ -164,9 +171,43 @@ class Connection(_Base):  # type: ignore[misc]
     blobopen = deserialize = getconfig = interrupt = setconfig = setlimit = _refuse
     set_authorizer = set_progress_handler = set_trace_callback = _refuse
 
-    def _needs_python(self, called: set[str]) -> set[str]:
-        has_zone = time.timezone or time.altzone
-        return called & (self._in_python | LOCAL_TIME if has_zone else self._in_python)
+    def _needs_python(self, statement: Statement, values: Sequence[Any]) -> set[str]:
+        given = (values[at] for at in statement.modifiers if 0 <= at < len(values))
+        modifiers = {f"'{it.lower()}'" for it in given if isinstance(it, str)}
+        zoned = (statement.called | modifiers) & LOCAL_TIME
+        if statement.verb in (*CHANGES, *QUERIES):
+            changed, mentioned = self._zoned_names()
+            is_change = any(verb.lower() in statement.words for verb in CHANGES)
+            if statement.words & (changed if is_change else mentioned):
+                zoned.add("'localtime'")
+        if zoned and self._has_same_zone():
+            zoned.clear()
+        return zoned | (statement.called & self._in_python)
+
+    def _has_same_zone(self) -> bool:
+        now = int(time.time())
+        times = [now, now + SEASON_SECONDS]
+        offsets = map(_decode, self._run(OFFSETS, times).rows[0])
+        return [*offsets] == [time.localtime(it).tm_gmtoff for it in times]
+
+    def _zoned_names(self) -> tuple[set[str], set[str]]:
+        """Follows default values, triggers and views. It reads the schema only once."""
+        if self._zoned is None:
+            rows = [[*map(_decode, row)] for row in self._run(SCHEMA).rows]
+            parts = [(kind, name.lower(), analyze(sql)) for kind, name, sql in rows]
+            names: set[str] = set()
+            while more := {
+                name
+                for kind, name, part in parts
+                if name not in names
+                and (
+                    part.called & LOCAL_TIME or (kind != "table" and part.words & names)
+                )
+            }:
+                names |= more
+            views = {name for kind, name, _ in parts if kind == "view"}
+            self._zoned = names, names & views
+        return self._zoned
 
     def _require_no_transaction(self, action: str) -> None:
         if self.in_transaction:
@@ -222,21 +263,17 @@ class Cursor(_BaseCursor):  # type: ignore[misc]
         self.description = None
         self.rowcount = -1
         self._rows = iter(())
-        verb, names, called = _analyze(sql)
+        statement = _analyze_one(sql)
+        verb = statement.verb
+        values = _bind(statement, parameters)
         if not verb:
             return self
-        if in_python := connection._needs_python(called):
+        if in_python := connection._needs_python(statement, values):
             return self._query_in_python(verb, min(in_python), sql, parameters)
-        if isinstance(parameters, Mapping):
-            try:
-                parameters = [parameters[name] for name in names]
-            except LookupError as error:
-                problem = f"no value for the binding parameter {error}"
-                raise sqlite3.ProgrammingError(problem) from None
         level = connection.isolation_level if connection.autocommit == LEGACY else None
         if verb in CHANGES and level is not None and not connection.in_transaction:
             connection._run(f"BEGIN {level}")
-        outcome = connection._run(sql, parameters)
+        outcome = connection._run(sql, values)
         self.rowcount = outcome.changes if verb in CHANGES else -1
         self.lastrowid = outcome.last_insert_rowid
         if outcome.columns:
@@ -255,7 +292,7 @@ class Cursor(_BaseCursor):  # type: ignore[misc]
         if connection.autocommit == LEGACY:
             Connection.commit(connection)
         for statement in _split(script):
-            if in_python := connection._needs_python(_analyze(statement)[2]):
+            if in_python := connection._needs_python(analyze(statement), ()):
                 _refuse_call(min(in_python))
             connection._run(statement)
         return self
@@ -271,7 +308,7 @@ class Cursor(_BaseCursor):  # type: ignore[misc]
         return list(self)
 
     def _query_in_python(self, verb: str, name: str, sql: str, parameters: Any) -> Self:
-        if verb not in ("SELECT", "VALUES", "WITH") or self.connection.in_transaction:
+        if verb not in QUERIES or self.connection.in_transaction:
             _refuse_call(name)
         own = sqlite3.Cursor(self.connection).execute(sql, parameters)
         self._rows = iter(own.fetchall())
@@ -335,22 +372,33 @@ def _split(script: str) -> Iterator[str]:
 
 
 @functools.lru_cache(CACHED_MAX)
-def _analyze(sql: str) -> tuple[str, list[str], set[str]]:
-    """Returns a statement's first word, its named parameters, and what it may call."""
+def _analyze_one(sql: str) -> Statement:
     # The node would ignore the statements after the first.
     if ";" in sql and len(list(_split(sql))) > 1:
         raise sqlite3.ProgrammingError("You can only execute one statement at a time.")
-    words = [token[1] for token in TOKEN.finditer(sql) if token[1] not in (None, ";")]
-    names = dict.fromkeys(word for word in words if word[0] in ":@$")
-    lower = ["", *(word.lower().strip('"`[]') for word in words), ""]
-    called = {
-        word
-        for before, word, after in zip(lower, lower[1:], lower[2:], strict=False)
-        if after == "(" or before == "collate" or word in OPERATORS
-    }
-    if not called.isdisjoint(DATE_FUNCTIONS):
-        called |= LOCAL_TIME.intersection(lower)
-    return lower[1].upper(), [name[1:] for name in names], called
+    return analyze(sql)
+
+
+def _bind(statement: Statement, given: Any) -> list[Any]:
+    """Returns the values in the order of the parameters."""
+    count = statement.parameter_count
+    if isinstance(given, dict):
+        names = [statement.parameters.get(at, "?")[1:] for at in range(count)]
+        try:
+            return [given[name] for name in names]
+        except LookupError as error:
+            problem = f"no value for the binding parameter {error}"
+            raise sqlite3.ProgrammingError(problem) from None
+    if not hasattr(given, "__getitem__"):
+        raise sqlite3.ProgrammingError("parameters are of unsupported type")
+    if len(given) != count:
+        raise sqlite3.ProgrammingError(
+            "Incorrect number of bindings supplied. The current statement uses "
+            f"{count}, and there are {len(given)} supplied."
+        )
+    if named := [it for it in statement.parameters.values() if it[0] != "?"]:
+        raise sqlite3.ProgrammingError(f"the named parameter {named[0]} needs a dict")
+    return [given[at] for at in range(count)]
 
 
 def _encode(value: Any) -> node.Value:

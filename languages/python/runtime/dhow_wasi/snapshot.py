@@ -53,7 +53,6 @@ class Inputs:
 
 _observed: Inputs | None = None
 _may_vary = False
-_started_ns = time.monotonic_ns()
 
 
 @contextlib.contextmanager
@@ -119,12 +118,6 @@ def install() -> None:
     # Programs may pass Linux's numbers for the clocks.
     for name in ("clock_gettime", "clock_gettime_ns"):
         vars(time)[name] = functools.partial(_read_clock, getattr(time, name))
-    # WASI has no processor time. The C library counts the time since the build's start.
-    vars(time)["process_time_ns"] = staticmethod(_elapsed_ns)
-    vars(time)["process_time"] = staticmethod(lambda: _elapsed_ns() / 1e9)
-    vars(os)["times"] = lambda: os.times_result(
-        (time.process_time(), 0.0, 0.0, 0.0, time.monotonic())
-    )
     system = os.uname()
     vars(os)["uname"] = lambda: os.uname_result(
         (system[0], socket.gethostname(), *system[2:])
@@ -132,9 +125,7 @@ def install() -> None:
 
 
 def resume() -> None:
-    global _started_ns
     vars(platform)["_uname_cache"] = None
-    _started_ns = time.monotonic_ns()
     for generator in _generators:
         generator.seed()
 
@@ -162,10 +153,6 @@ def check_environment() -> None:
                 "does not lead to that module."
             )
         print(f"warning: {problem}", file=sys.stderr)
-
-
-def _elapsed_ns() -> int:
-    return time.monotonic_ns() - _started_ns
 
 
 def _read_clock(read: Callable[[int], float], clock: int, /) -> float:

@@ -15,12 +15,14 @@ import time
 from collections.abc import Iterable
 from typing import Any
 
-from . import waiting
-from .connection import Connection, wait, wait_until
+from . import processor_time, waiting
+from .connection import OPTIONS, Connection, wait, wait_until
 
 # How often `select` looks at the C library's descriptors while it waits for connections.
 MIXED_POLL_SECONDS = 0.01
 PEEK = getattr(socket, "MSG_PEEK", 0)
+# The C library accepts these, but a `Connection` knows only `settimeout`.
+TIMEOUTS = [(socket.SOL_SOCKET, it) for it in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO)]
 
 # By descriptor. This also keeps the collector from freeing resources in the wrong order.
 connections: dict[int, Connection] = {}
@@ -65,6 +67,7 @@ class Socket(socket.socket):
         self, family: int = -1, type: int = -1, proto: int = -1, fileno: Any = None
     ) -> None:
         super().__init__(family, type, proto, fileno)
+        self._options: dict[tuple[int, int], int] = {}
         if fileno is None:
             # An earlier socket with this descriptor may have been closed by `os.close`.
             self._disconnect()
@@ -81,6 +84,7 @@ class Socket(socket.socket):
             raise OSError(errno.EISCONN, os.strerror(errno.EISCONN))
         found = socket.getaddrinfo(address[0], address[1], self.family, self.type)
         connection = connections[self.fileno()] = Connection(self.family, found[0][4])
+        connection.set_options(self._options)
         if self.gettimeout() == 0:
             raise BlockingIOError(errno.EINPROGRESS, os.strerror(errno.EINPROGRESS))
         try:
@@ -101,19 +105,19 @@ class Socket(socket.socket):
 
     def accept(self) -> Any:
         self._wait_for_input()
-        accepted: Any = super().accept()
+        accepted: Any = processor_time.idle(super().accept)
         accepted[0]._disconnect()
         return accepted
 
     def recvfrom(self, size: int, flags: int = 0) -> Any:
         self._wait_for_input()
-        return super().recvfrom(size, flags)
+        return processor_time.idle(super().recvfrom, size, flags)
 
     def recv(self, size: int, flags: int = 0) -> bytes:
         if size:
             self._wait_for_input()
         if not (connection := self._connection(flags & ~PEEK)):
-            return super().recv(size, flags)
+            return bytes(processor_time.idle(super().recv, size, flags))
         data = connection.peek(size, self.gettimeout()) if size else b""
         if not flags:
             del connection.received[: len(data)]
@@ -160,7 +164,18 @@ class Socket(socket.socket):
         connection = self._connection()
         if connection and args == (socket.SOL_SOCKET, socket.SO_ERROR):
             return connection.failure[0] if connection.failure else 0
+        if connection and connection.streams and args in OPTIONS:
+            return connection.option(args)
         return super().getsockopt(*args)
+
+    def setsockopt(self, level: int, name: int, /, *value: Any) -> None:
+        if (level, name) in TIMEOUTS and self.type == socket.SOCK_STREAM:
+            raise OSError(errno.ENOPROTOOPT, "Protocol not available: use `settimeout`")
+        super().setsockopt(level, name, *value)
+        if (level, name) in OPTIONS:
+            self._options[level, name] = super().getsockopt(level, name)
+            if connection := self._connection():
+                connection.set_options(self._options)
 
     def _wait_for_input(self) -> None:
         timeout = self.gettimeout()

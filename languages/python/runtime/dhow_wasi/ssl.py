@@ -108,6 +108,9 @@ class SSLObject:
     def getpeercert(self, binary_form: bool = False) -> NoReturn:
         refuse("reading or pinning the server's certificate")
 
+    def cipher(self) -> NoReturn:
+        refuse("reading the cipher")
+
 
 class SSLContext:
     hostname_checks_common_name = False
@@ -169,6 +172,7 @@ class SSLContext:
         secure = SSLSocket(sock.family, sock.type)
         secure.settimeout(sock.gettimeout())
         secure.context, secure.server_hostname = self, server_hostname
+        secure._options = sock._options
         secure.suppress_ragged_eofs = suppress_ragged_eofs
         connection = sockets.connections.pop(sock.fileno(), None)
         sock.close()
@@ -265,6 +269,7 @@ class SSLSocket(sockets.Socket):
 
     selected_alpn_protocol = SSLObject.selected_alpn_protocol
     getpeercert = SSLObject.getpeercert
+    cipher = SSLObject.cipher
 
 
 def create_default_context(

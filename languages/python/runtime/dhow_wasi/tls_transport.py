@@ -126,5 +126,11 @@ async def _shake_hands(
 
 
 def _mark(transport: Any, context: ssl.SSLContext, name: str | None) -> None:
-    transport._extra.update(sslcontext=context, ssl_object=ssl.SSLObject(context, name))
+    description = ssl.SSLObject(context, name)
+    refused = {"cipher": description.cipher, "peercert": description.getpeercert}
+    extra = transport._extra
+    extra.update(sslcontext=context, ssl_object=description)
+    transport.get_extra_info = lambda name, default=None: (
+        refused[name]() if name in refused else extra.get(name, default)
+    )
     transport.can_write_eof = lambda: False

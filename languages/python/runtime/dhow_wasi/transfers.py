@@ -12,11 +12,12 @@ from collections.abc import Callable
 from typing import Any
 
 from .builtin_types import replace_methods
+from .files import RAW_FILE
 
 PART_BYTES = 1 << 16
 
 _os = dict(vars(os))
-_file = dict(vars(io.FileIO))
+_file = dict(vars(RAW_FILE))
 
 
 def install() -> None:
@@ -24,7 +25,7 @@ def install() -> None:
     vars(os).update(read=staticmethod(read), write=staticmethod(write))
     vars(os)["pread"] = staticmethod(pread)
     methods = {"read": _read_file, "readinto": _read_into, "write": _write_file}
-    replace_methods(io.FileIO, methods)
+    replace_methods(RAW_FILE, methods)
 
 
 def read(fd: int, length: int, /) -> Any:

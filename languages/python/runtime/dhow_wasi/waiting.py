@@ -8,13 +8,15 @@ runs only while the program sleeps or waits for a lock, a socket or a serial por
 import asyncio
 import contextlib
 import contextvars
+import functools
 import select
+import sys
 import threading
 import time
 from collections.abc import Callable, Generator, Iterator, Sequence
 from typing import Any
 
-from . import identity
+from . import identity, processor_time
 
 # The interval at which a wait asks the inputs that have no descriptor.
 POLL_SECONDS = 0.01
@@ -34,7 +36,7 @@ Steps = Generator[Callable[[], Wish], None, None]
 # Runs a paused event loop until a timeout, or until a function returns true.
 Turn = Callable[[float | None, Callable[[], object]], None]
 
-real_sleep = time.sleep
+real_sleep: Callable[[float], None] = functools.partial(processor_time.idle, time.sleep)
 # `sockets` replaces it.
 real_select: Callable[..., Any] = select.select
 # Runs the handler of a signal that has arrived.
@@ -64,6 +66,13 @@ class Deadlock(RuntimeError):
         )
 
 
+class Switch(Exception):
+    """Covers an exception of the interrupted code, which may have another user's data."""
+
+    def __str__(self) -> str:
+        return "unrelated code is waiting within an `except` block"
+
+
 class Job:
     def __init__(
         self,
@@ -82,7 +91,7 @@ class Job:
         running.append(self)
         try:
             with outside_of_event_loop(), identity.acting_as(self.thread):
-                self.wish = self.context.run(next, self.steps)
+                self.wish = self.context.run(apart, next, self.steps)
         except StopIteration:
             pass
         finally:
@@ -110,6 +119,17 @@ def outside_of_event_loop(turn: Turn | None = None) -> Iterator[None]:
         asyncio._set_running_loop(loop)
         if loop:
             swap_task(loop, task)
+
+
+def apart(function: Callable[..., Any], *args: Any) -> Any:
+    """Calls a function of another thread. Python cannot clear the handled exception."""
+    if sys.exception() is None:
+        return function(*args)
+    try:
+        raise Switch
+    except Switch as switch:
+        switch.__context__ = None
+        return function(*args)
 
 
 def catch_up() -> None:
@@ -220,7 +240,7 @@ def _select(readers: list[Any], writers: list[Any], seconds: float) -> Ready:
         seconds = min(seconds, POLL_SECONDS) if own else seconds
         seconds = 0 if readable or writable else seconds
     if readers or writers:
-        found = real_select(readers, writers, [], seconds)
+        found = processor_time.idle(real_select, readers, writers, [], seconds)
         return readable + found[0], writable + found[1]
     if seconds:
         real_sleep(seconds)

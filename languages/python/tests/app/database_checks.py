@@ -6,9 +6,11 @@ import shutil
 import sqlite3
 import sys
 import tempfile
-from contextlib import closing
+import time
+from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 
 def check() -> dict[str, bool]:
@@ -68,10 +70,40 @@ def check_virtual_table(path: str) -> dict[str, bool]:
         connection.execute(f"CREATE VIRTUAL TABLE t USING {'rtree'}(a, low, high)")
     with closing(sqlite3.connect(path)) as connection, connection:
         connection.execute("INSERT INTO t VALUES (1, 0, 2), (2, 5, 6)")
-    return {
+        bindings = [is_rejected(connection, it) for it in ([], [1, 2], {1}, iter([1]))]
+        numbered = connection.execute("SELECT ?2, ?, ?1", [1, 2, 3]).fetchall()
+    return check_zone(path) | {
+        "wrong bindings": all(bindings),
+        "numbered bindings": numbered == [(2, 3, 1)],
         "R-tree": query(path, "SELECT a FROM t WHERE low > 1") == 2,
         "function beside an R-tree": query(path, "SELECT twice(2)") == 4,
     }
+
+
+def is_rejected(connection: sqlite3.Connection, parameters: Any) -> bool:
+    try:
+        connection.execute("SELECT ?", parameters)
+    except sqlite3.ProgrammingError:
+        return True
+    return False
+
+
+def check_zone(path: str) -> dict[str, bool]:
+    """No node is in this zone."""
+    local = "time(0, 'unixepoch', 'localtime')"
+    with closing(sqlite3.Connection(path)) as connection:
+        connection.execute(f"CREATE VIEW v AS SELECT {local}")
+        connection.execute(f"CREATE TABLE log (a DEFAULT ({local}))")
+    with mock.patch.dict(os.environ, TZ="XXX-1:07"):
+        time.tzset()
+        with closing(sqlite3.connect(path)) as connection:
+            sql = "SELECT time(0, 'unixepoch', ?) UNION ALL SELECT * FROM v"
+            times = connection.execute(sql, ["localtime"]).fetchall()
+            with suppress(sqlite3.NotSupportedError):
+                connection.execute("INSERT INTO log DEFAULT VALUES")
+            times += connection.execute("SELECT a FROM log").fetchall()
+    time.tzset()
+    return {"local time beside an R-tree": set(times) == {("01:07:00",)}}
 
 
 def check_functions(path: str) -> dict[str, bool]:

@@ -1,6 +1,7 @@
 """Uses libraries and the adapter's parts. `url` is the upstream server's, with HTTPS."""
 
 import asyncio
+import contextlib
 import hashlib
 import importlib
 import importlib.metadata
@@ -51,7 +52,7 @@ def check(url: str) -> dict[str, bool]:
         **check_uploads(),
         **database_checks.check(),
         **lock_checks.check(),
-        **system_checks.check(),
+        **system_checks.check(urlsplit(url).hostname, urlsplit(url).port),
         **(check_refusals(url) | check_psycopg() if IN_CLUSTER else {}),
     }
 
@@ -88,6 +89,8 @@ async def check_streams(url: str) -> dict[str, bool]:
         writer.write(head[:1].encode())
         writer.writelines([head[1:].encode(), b""])
         status = await asyncio.wait_for(reader.readline(), 60)
+        with contextlib.suppress(ssl.SSLError):
+            assert writer.get_extra_info("peercert")
         writer.transport.abort()
         return status
 

@@ -1,5 +1,6 @@
 """Checks local time and Linux's modules. The native run shows that the values are right."""
 
+import asyncio
 import getpass
 import importlib
 import os
@@ -11,8 +12,9 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, date, datetime
+from pathlib import Path
 from unittest import mock
 
 # 02:30 on the day that summer time ends in Auckland, for the second time.
@@ -22,8 +24,9 @@ MODULES = ("bz2", "ctypes.util", "fcntl", "grp", "lzma", "mmap", "pty", "resourc
 from_timestamp = datetime.fromtimestamp
 
 
-def check() -> dict[str, bool]:
+def check(host: str | None, port: int | None) -> dict[str, bool]:
     checks = check_modules() | check_links() | check_transfers() | check_addresses()
+    checks |= check_options(host, port) | check_process() | check_policy()
     for zone in ("Pacific/Auckland", "NZST-12NZDT,M9.5.0,M4.1.0/3"):
         with mock.patch.dict(os.environ, TZ=zone):
             time.tzset()
@@ -58,7 +61,10 @@ def check_links() -> dict[str, bool]:
         os.makedirs(f"{folder}/a/target")
         os.symlink("target", f"{folder}/a/link")
         copy = shutil.copytree(f"{folder}/a", f"{folder}/b", symlinks=True)
-        return {"link": os.path.samefile(f"{copy}/link", f"{copy}/target")}
+        return {
+            "link": os.path.samefile(f"{copy}/link", f"{copy}/target"),
+            "listed link": len({it.stat().st_ino for it in os.scandir(copy)}) == 1,
+        }
 
 
 def check_transfers() -> dict[str, bool]:
@@ -83,9 +89,41 @@ def check_addresses() -> dict[str, bool]:
     }
 
 
+def check_options(host: str | None, port: int | None) -> dict[str, bool]:
+    before = socket.SOL_SOCKET, socket.SO_KEEPALIVE
+    after = socket.IPPROTO_TCP, socket.TCP_KEEPIDLE
+    with socket.socket() as client:
+        client.setsockopt(*before, 1)
+        client.connect((host, port))
+        client.setsockopt(*after, 77)
+        found = client.getsockopt(*before), client.getsockopt(*after)
+    return {"socket options": found == (1, 77)}
+
+
+def check_process() -> dict[str, bool]:
+    with tempfile.NamedTemporaryFile() as file:
+        is_owner = os.stat(file.name).st_uid == os.getuid()
+    start = time.monotonic() - time.process_time()
+    time.sleep(0.05)
+    return {
+        "owner": is_owner,
+        "mode of a missing file": fails(lambda: os.chmod(file.name, 0o600)),
+        "sleep is no processor time": (
+            sys.platform != "wasi"
+            or time.monotonic() - time.process_time() - start > 0.01
+        ),
+    }
+
+
+def check_policy() -> dict[str, bool]:
+    policy = asyncio.get_event_loop_policy()
+    with mock.patch.object(policy, "new_event_loop") as create:
+        return {"loop policy": asyncio.new_event_loop() is create.return_value}
+
+
 def check_modules() -> dict[str, bool]:
     if sys.platform == "wasi":
-        return {"fallback": has_fallback()} | check_stand_ins()
+        return {"fallback": has_fallback()} | check_fallbacks() | check_stand_ins()
     return {}
 
 
@@ -93,6 +131,33 @@ def has_fallback() -> bool:
     sys.modules.pop("mmap", None)
     try:
         import mmap  # noqa: F401
+    except ImportError:
+        return True
+    return False
+
+
+def check_fallbacks() -> dict[str, bool]:
+    """Release 0.6 lacked these names, so programs may rely on their fallbacks."""
+    with tempfile.TemporaryDirectory() as folder:
+        Path(folder, "loads.py").write_text("import ctypes; ctypes.CDLL(None)")
+        Path(folder, "reads.py").write_text("import ctypes; ctypes.pythonapi")
+        Path(folder, "outer.py").write_text("import loads")
+        with mock.patch.object(sys, "path", [folder, *sys.path]):
+            missing = [*map(is_missing, ("lzma", "loads", "reads", "outer"))]
+            is_refused = fails(lambda: importlib.import_module("outer"))
+    load = None
+    with suppress(AttributeError):
+        load = os.getloadavg
+    return {
+        "optional modules": all(missing),
+        "required module": is_refused,
+        "optional functions": not (load or hasattr(os, "statvfs")),
+    }
+
+
+def is_missing(name: str) -> bool:
+    try:
+        importlib.import_module(name)
     except ImportError:
         return True
     return False

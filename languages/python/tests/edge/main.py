@@ -6,6 +6,7 @@ import importlib
 import os
 import sqlite3
 import threading
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, closing
 from typing import Annotated
@@ -137,14 +138,17 @@ async def locals_of_threads():
     def first():
         seen = log_in("first")
         entered.set()
-        finished.wait()
+        try:
+            raise PermissionError
+        except PermissionError:
+            finished.wait()
         return [*seen, account.user, variable.get()]
 
     def second():
         entered.wait()
         seen = log_in("second")
         finished.set()
-        return seen
+        return [*seen, "PermissionError" in traceback.format_exc()]
 
     async def meanwhile():
         while not entered.is_set():
