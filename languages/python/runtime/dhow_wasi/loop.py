@@ -27,6 +27,8 @@ PRIORITY_SECONDS = 1
 # The functions that can wait on top of each other.
 DEPTH_MAX = 8
 
+# Turns the errors of `concurrent.futures` into asyncio's.
+_convert_error = vars(asyncio.futures)["_convert_future_exc"]
 _numbers = itertools.count()
 # The number of each task's first call, and how many calls it has made.
 _progress: weakref.WeakKeyDictionary[Any, tuple[int, int]] = weakref.WeakKeyDictionary()
@@ -134,7 +136,7 @@ class Loop(asyncio.selector_events.BaseSelectorEventLoop):
                 result = call.pool.run(call.function)
         except Exception as error:  # noqa: BLE001
             if not call.future.done():
-                call.future.set_exception(error)
+                call.future.set_exception(_convert_error(error))
         else:
             if not call.future.done():
                 call.future.set_result(result)
