@@ -104,10 +104,25 @@ fn the_size_separates_the_product_from_tests_and_tools() {
         seq 3 | tee languages/go/{runtime/net/a.go,runtime/go.sum,templates/build/a.go,templates/a.rs,tests/a.go}
         printf '#[cfg(test)]\nmod tests;\nfn a() {}\n#[cfg(test)]\nmod inline {\n}\n' >api/src/lib.rs
         seq 10 | tee api/src/tests.rs api/tests/main.rs xtask/main.rs docs/reference/cli.md >docs/upgrade.md
+        mkdir -p dashboard/{web,dist} languages/javascript/node/runtime/edits
+        seq 5 | tee dashboard/web/a.tsx dashboard/dist/a.js >api/data.yaml
+        printf '  reason: "a",\n' >languages/javascript/node/runtime/edits/a.mjs
         printf '#!/bin/sh\ncat "$3"\n' >bin/nm; chmod +x bin/nm
         printf '0 t wasmtime::runtime::component::linker::LinkerInstance<T>::func_wrap%s\n' '' _async ::closure >symbols"#,
     );
     let table = run(&root, "PATH=$PWD/bin:$PATH .ci/size symbols 100");
-    let now: Vec<&str> = table.lines().filter_map(|row| row.split_whitespace().nth_back(1)).collect();
-    assert_eq!(now, ["now", "4", "3", "22", "10", "2", "2"], "{table}");
+    for (name, expected) in [
+        ("lines of product code", "6"),
+        ("lines of the dashboard", "5"),
+        ("lines of adapters", "4"),
+        ("characters of adapters", "15"),
+        ("lines of tests", "25"),
+        ("edits of other projects' code", "1"),
+        ("words of the manual", "10"),
+        ("host functions", "2"),
+        ("processor minutes of CI", "2"),
+    ] {
+        let row: Vec<&str> = table.lines().find_map(|row| row.strip_prefix(name)).unwrap().split_whitespace().collect();
+        assert_eq!(row[row.len() / 2], expected, "{name} in {table}");
+    }
 }
