@@ -41,6 +41,7 @@ REQUESTS = [
         for path in ("/threads", "/back", "/late", "/openapi.json", "/absent")
     ),
     *((path, None) for path in ("/locals", "/executor", "/lock", "/search")),
+    ("/refused", None),
     *[("/count", None)] * 130,
 ]
 

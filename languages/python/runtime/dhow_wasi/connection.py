@@ -51,6 +51,10 @@ OPTIONS = {
 LINGER_SECONDS = 5
 
 
+def os_error(code: int) -> OSError:
+    return OSError(code, os.strerror(code))
+
+
 def wait(pollables: list[poll.Pollable], seconds: float | None) -> None:
     """Waits for one of the pollables, and frees them."""
     if seconds is not None:
@@ -70,7 +74,7 @@ def wait_until(
     started = time.monotonic()
     while not is_ready():
         if timeout == 0:
-            raise BlockingIOError(errno.EAGAIN, os.strerror(errno.EAGAIN))
+            raise os_error(errno.EAGAIN)
         left = None if timeout is None else started + timeout - time.monotonic()
         if left is not None and left <= 0:
             raise TimeoutError("timed out")
@@ -129,6 +133,10 @@ class Connection:
     def check(self) -> None:
         if self.failure:
             raise OSError(*self.failure)
+
+    def is_connected(self) -> bool:
+        self.is_settled()
+        return bool(self.streams or self.handshake)
 
     def is_settled(self) -> bool:
         """Whether the attempt to connect, or the handshake, has succeeded or failed."""
@@ -192,7 +200,7 @@ class Connection:
             self.streams[1].write(part)
             self.streams[1].flush()
         except Err:
-            raise BrokenPipeError(errno.EPIPE, os.strerror(errno.EPIPE)) from None
+            raise os_error(errno.EPIPE) from None
         return len(part)
 
     def begin_tls(self, name: str, timeout: float | None) -> None:
@@ -226,6 +234,8 @@ class Connection:
         return True
 
     def shutdown(self, how: int) -> None:
+        if how not in (socket.SHUT_RD, socket.SHUT_WR, socket.SHUT_RDWR):
+            raise os_error(errno.EINVAL)
         self.has_ended |= how != socket.SHUT_WR
         if how != socket.SHUT_RD:
             self._linger()

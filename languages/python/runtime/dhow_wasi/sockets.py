@@ -7,6 +7,7 @@ and serves UDP and bound sockets.
 
 import asyncio
 import errno
+import ipaddress
 import os
 import select
 import selectors
@@ -16,7 +17,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from . import processor_time, waiting
-from .connection import OPTIONS, Connection, wait, wait_until
+from .connection import OPTIONS, Connection, os_error, wait, wait_until
 
 # How often `select` looks at the C library's descriptors while it waits for connections.
 MIXED_POLL_SECONDS = 0.01
@@ -54,10 +55,15 @@ def _getaddrinfo(
     """The C library always answers for TCP, and takes a missing host for the loopback."""
     if host is None and flags & socket.AI_PASSIVE:
         host = "::" if family == socket.AF_INET6 else "0.0.0.0"
+    if host and flags & socket.AI_NUMERICHOST:
+        try:
+            ipaddress.ip_address(os.fsdecode(host))
+        except ValueError:
+            raise socket.gaierror(socket.EAI_NONAME, "Name does not resolve") from None
     found = _resolve(host, port, family, type, proto, flags)
     if type != socket.SOCK_DGRAM and proto != socket.IPPROTO_UDP:
-        return found
-    return [(it[0], socket.SOCK_DGRAM, *it[2:]) for it in found]
+        return [(*it[:2], socket.IPPROTO_TCP, *it[3:]) for it in found]
+    return [(it[0], socket.SOCK_DGRAM, socket.IPPROTO_UDP, *it[3:]) for it in found]
 
 
 class Socket(socket.socket):
@@ -80,13 +86,15 @@ class Socket(socket.socket):
     def connect(self, address: Any) -> None:
         if self.type != socket.SOCK_STREAM or self.is_bound or self.fileno() < 0:
             return super().connect(address)
-        if self.fileno() in connections:
-            raise OSError(errno.EISCONN, os.strerror(errno.EISCONN))
+        if earlier := self._connection():
+            is_connected = earlier.is_connected()
+            earlier.check()
+            raise os_error(errno.EISCONN if is_connected else errno.EALREADY)
         found = socket.getaddrinfo(address[0], address[1], self.family, self.type)
         connection = connections[self.fileno()] = Connection(self.family, found[0][4])
         connection.set_options(self._options)
         if self.gettimeout() == 0:
-            raise BlockingIOError(errno.EINPROGRESS, os.strerror(errno.EINPROGRESS))
+            raise os_error(errno.EINPROGRESS)
         try:
             wait_until(connection.is_settled, connection.on_writable, self.gettimeout())
             connection.check()
@@ -103,10 +111,16 @@ class Socket(socket.socket):
             return error.errno or errno.EAGAIN
         return 0
 
+    def listen(self, *backlog: Any) -> None:
+        if self._connection():
+            raise os_error(errno.EINVAL)
+        super().listen(*backlog)
+
     def accept(self) -> Any:
         self._wait_for_input()
         accepted: Any = processor_time.idle(super().accept)
         accepted[0]._disconnect()
+        accepted[0].is_bound = True
         return accepted
 
     def recvfrom(self, size: int, flags: int = 0) -> Any:
@@ -114,6 +128,8 @@ class Socket(socket.socket):
         return processor_time.idle(super().recvfrom, size, flags)
 
     def recv(self, size: int, flags: int = 0) -> bytes:
+        if size < 0:
+            raise ValueError("negative buffersize in recv")
         if size:
             self._wait_for_input()
         if not (connection := self._connection(flags & ~PEEK)):
@@ -132,7 +148,13 @@ class Socket(socket.socket):
     def send(self, data: Any, flags: int = 0) -> int:
         if connection := self._connection(flags):
             return connection.write(memoryview(data).cast("B"), self.gettimeout())
-        return super().send(data, flags)
+        try:
+            return super().send(data, flags)
+        except OSError as error:
+            # This is the C library's error for a stream that the peer has closed.
+            if error.errno == errno.EIO and self.type == socket.SOCK_STREAM:
+                raise os_error(errno.EPIPE) from None
+            raise
 
     def sendall(self, data: Any, flags: int = 0) -> None:
         view = memoryview(data).cast("B")
@@ -154,6 +176,8 @@ class Socket(socket.socket):
 
     def getpeername(self) -> Any:
         connection = self._connection()
+        if connection and not connection.is_connected():
+            raise os_error(errno.ENOTCONN)
         return connection.peer if connection else super().getpeername()
 
     def getsockname(self) -> Any:

@@ -85,7 +85,10 @@ def check_addresses() -> dict[str, bool]:
     )
     return {
         "address of a server": found[0][4] == ("0.0.0.0", 1),
-        "UDP": found[0][1] == socket.SOCK_DGRAM,
+        "UDP": found[0][1:3] == (socket.SOCK_DGRAM, socket.IPPROTO_UDP),
+        "numeric host": fails(
+            lambda: socket.getaddrinfo("localhost", 1, flags=socket.AI_NUMERICHOST)
+        ),
     }
 
 
@@ -97,7 +100,8 @@ def check_options(host: str | None, port: int | None) -> dict[str, bool]:
         client.connect((host, port))
         client.setsockopt(*after, 77)
         found = client.getsockopt(*before), client.getsockopt(*after)
-    return {"socket options": found == (1, 77)}
+        is_misuse_refused = fails(client.listen) and fails(lambda: client.shutdown(77))
+    return {"socket options": found == (1, 77), "misused socket": is_misuse_refused}
 
 
 def check_process() -> dict[str, bool]:

@@ -2,8 +2,11 @@
 
 import asyncio
 import contextvars
+import errno
 import importlib
 import os
+import selectors
+import socket
 import sqlite3
 import threading
 import traceback
@@ -197,6 +200,22 @@ async def lock_of_a_task():
     await asyncio.to_thread(lock.acquire)
     lock.release()
     return "acquired"
+
+
+@app.get("/refused")
+def refused_connection():
+    """A connection that has failed has no peer, and a second attempt learns why."""
+    with socket.socket() as deaf, socket.socket() as client:
+        deaf.bind(("127.0.0.1", 0))
+        client.setblocking(False)
+        client.connect_ex(deaf.getsockname())
+        with selectors.DefaultSelector() as selector:
+            selector.register(client, selectors.EVENT_WRITE)
+            selector.select()
+        try:
+            return client.getpeername()
+        except OSError:
+            return errno.errorcode[client.connect_ex(deaf.getsockname())]
 
 
 @app.get("/search")
