@@ -23,6 +23,10 @@ pub(super) const FILES: [(&str, Reader); 9] = [
 /// The files that one `requirements.txt` can include. A further one is an error.
 const INCLUDES_MAX: usize = 32;
 
+/// The keys that the build understands in an entry of Poetry or Pipenv.
+const KEYS: &str =
+    "version extras markers optional index source path file url develop editable git rev ref tag branch subdirectory";
+
 const EXPORT: &str = "export the dependencies to requirements.txt, which takes precedence";
 
 /// Returns the lines of a requirements file for pip, in a folder directly below the project. They include options.
@@ -96,24 +100,16 @@ fn pipenv(_: &str, text: &str, _: Read<'_>) -> Result<Option<Vec<String>>, Strin
     packages(&Value::Table(table(text)?), "packages")
 }
 
-/// Converts a table of Poetry or Pipenv. Anything that selects another origin than PyPI is an error.
+/// Converts a table of Poetry or Pipenv. The build driver reads the sources of the packages itself.
 fn packages(parent: &Value, key: &str) -> Result<Option<Vec<String>>, String> {
     let Some(listed) = parent.get(key).and_then(Value::as_table) else { return Ok(None) };
-    let urls =
-        parent.get("source").and_then(Value::as_array).into_iter().flatten().filter_map(|it| it.get("url")?.as_str());
-    if let Some(url) =
-        urls.into_iter().find(|url| !matches!(url.split('/').nth(2), Some("pypi.org" | "pypi.python.org")))
-    {
-        return Err(format!("the source `{url}` is not supported; {EXPORT}"));
-    }
     let mut lines = Vec::new();
     for (name, entry) in listed.iter().filter(|(name, _)| *name != "python") {
-        let is_known = |key: &String| ["version", "extras", "markers", "optional", "index"].contains(&key.as_str());
+        let is_known = |key: &String| KEYS.split(' ').any(|known| known == key);
         let version = entry.as_str().or_else(|| entry.get("version").map_or(Some("*"), Value::as_str));
         let is_plain = entry.is_str() || entry.as_table().is_some_and(|entry| entry.keys().all(is_known));
         let version = version.filter(|_| is_plain).and_then(specifier);
-        let version =
-            version.ok_or_else(|| format!("the entry of `{name}` is not a plain version from PyPI; {EXPORT}"))?;
+        let version = version.ok_or_else(|| format!("the entry of `{name}` is not supported; {EXPORT}"))?;
         let extras = entry.get("extras").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
         let extras = format!("[{}]", extras.collect::<Vec<_>>().join(",")).replace("[]", "");
         let markers = entry.get("markers").and_then(Value::as_str).map(|it| format!("; {it}")).unwrap_or_default();
@@ -190,8 +186,8 @@ mod tests {
             ),
             (&[("requirements.txt", "-r requirements.txt")], Err("or itself")),
             (&[("requirements.txt", "--requirement=x.txt")], Err("includes `x.txt`")),
-            (&[("Pipfile", "[[source]]\nurl = 'https://own/simple'\n[packages]")], Err("source `https://own/simple`")),
-            (&[("Pipfile", "[packages]\na = {git = 'u'}")], Err("the entry of `a` is not")),
+            (&[("Pipfile", "[packages]\na = {git = 'u', extras = ['x']}")], Ok("a[x]")),
+            (&[("Pipfile", "[packages]\na = {hg = 'u'}")], Err("the entry of `a` is not")),
             (&[("pyproject.toml", "project.dependencies = 'a'")], Err("must be a list")),
         ] {
             let found =

@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn patterns_follow_docker() {
         for (text, sources, excluded, kept) in [
-            ("dev.py\n*.md", None, "dev.py a.md .a.md b.md/c", "app/dev.py docs/a.md dev.pyc"),
+            ("dev.py\n*.md", None, "dev.py a.md .a.md b.md/c", "app/dev.py text/a.md dev.pyc"),
             ("\u{feff}/a/\r\n  ./b//c/../d  \n#e\n #f\n.\n/\n../g", None, "a a/x b/d #f", "#e g b/c"),
             ("**/a\nb/**\nc/**/d", None, "a x/y/a/z b/x c/d c/x/y/d", "xa b c/xd"),
             ("**.log\n**.t?t\ne**", None, "a.log x/a.log x/.txt ef/g", "a.txt"),

@@ -5,6 +5,7 @@ import contextlib
 import hashlib
 import netrc
 import os
+import re
 import shutil
 import ssl
 import tempfile
@@ -12,11 +13,12 @@ import urllib.parse
 import urllib.request
 from pathlib import Path
 
-from . import tools
-from .resolution import INDEXES, File
-from .system import BUILD, CACHE, read
+from . import indexes, sources, tools
+from .resolution import File
+from .system import CACHE
 
 TIMEOUT_SECONDS = 60
+URL_VARIABLES = ("UV_DEFAULT_INDEX", "UV_INDEX", "UV_INDEX_URL", "UV_EXTRA_INDEX_URL")
 
 
 def download(file: File, locked: tuple[str, ...]) -> Path:
@@ -56,14 +58,17 @@ def _checked(path: Path, file: File, locked: tuple[str, ...]) -> Path:
 
 
 def _credentials(host: str | None) -> str | None:
-    """Takes them from the URL of an index on that host, or from ~/.netrc."""
-    options = " ".join(INDEXES.findall(read(BUILD / "requirements.txt")))
-    variables = os.environ | tools.settings()
-    urls = [variables.get(name, "") for name in ("UV_INDEX_URL", "UV_EXTRA_INDEX_URL")]
-    for word in " ".join([os.path.expandvars(options), *urls]).split():
+    """Takes them from an index on that host, in its URL or uv's variables, or from ~/.netrc."""
+    search = indexes.of_project(sources.of_project())
+    variables = os.environ | tools.settings() | search.variables
+    urls = [variables.get(name, "") for name in URL_VARIABLES]
+    for word in " ".join([*map(os.path.expandvars, search.options), *urls]).split():
         url = urllib.parse.urlsplit(word[word.find("http") :])
+        prefix = "UV_INDEX_" + re.sub(r"\W", "_", word.partition("=")[0]).upper()
         if url.hostname == host and url.username:
             return urllib.parse.unquote(f"{url.username}:{url.password or ''}")
+        if url.hostname == host and (password := os.environ.get(f"{prefix}_PASSWORD")):
+            return f"{os.environ.get(f'{prefix}_USERNAME', '')}:{password}"
     with contextlib.suppress(OSError, netrc.NetrcParseError):
         if entry := netrc.netrc().hosts.get(host or ""):
             return f"{entry[0]}:{entry[2]}"

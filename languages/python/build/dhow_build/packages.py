@@ -6,6 +6,8 @@ them: many have a fallback in Python, and the others fail when the program impor
 """
 
 import contextlib
+import filecmp
+import glob
 import importlib.metadata
 import json
 import os
@@ -17,11 +19,11 @@ import zipfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from . import pins, rust
+from . import pins, rust, sources
 from .downloads import download
-from .resolution import TARGET, Package, origin, resolve, write
+from .indexes import Search
+from .resolution import TARGET, Package, origin, resolve
 from .system import BUILD, NEEDS_C, PYTHON, Failure, digest, package, read, say
-from .tools import uv
 
 ENVIRONMENT = BUILD / "venv"
 # It has the layout of a virtual environment, in which componentize-py looks for packages.
@@ -35,17 +37,16 @@ LINUX = rf"(cp3\d+-abi3|{TAG}-{TAG}|py3-none)-[\w.]*manylinux[\w.]*x86_64"
 WASI = rf"(cp3\d+-abi3|{TAG}-{TAG})-wasi[\w.]*"
 # Requirements that name a folder of the project.
 EDITABLE = r"(?m)^(?:-e|--editable)[\s=]*(?!\.\./)([\w.][^\s\[;]*)"
-LOCAL = r"(?m)^(?:(?:-e|--editable)[\s=]*|(?=[\w-]*[./]))([^\s\[;]+)"
 
 
 def editable_roots() -> list[Path]:
     """Their modules are packed as files of the project."""
-    roots = (root for it in _folders(EDITABLE) for root in (it, it / "src"))
+    roots = (root for it in _editable() for root in (it, it / "src"))
     return [root for root in roots if root.is_dir()]
 
 
-def _folders(pattern: str) -> list[Path]:
-    found = re.findall(pattern, read(BUILD / "requirements.txt"))
+def _editable() -> list[Path]:
+    found = re.findall(EDITABLE, read(BUILD / "requirements.txt"))
     return [Path(path) for path in found if os.path.isdir(path)]
 
 
@@ -53,25 +54,24 @@ def install(added: list[str]) -> dict[str, str]:
     """Returns the reason why each missing module is missing."""
     wanted = read(BUILD / "requirements.txt")
     named = [read(BUILD / path) for path in re.findall(r"(?m)^-c (.+)", wanted)]
-    for folder in _folders(LOCAL):
-        named += [
-            read(folder / it) for it in ("pyproject.toml", "setup.cfg", "setup.py")
-        ]
-        if folder != Path() and folder not in _folders(EDITABLE):
-            files = sorted([*folder.glob("[!.]*/**/*.py"), *folder.glob("*.py")])
-            named += [f"{it} {it.stat().st_mtime_ns}" for it in files]
-    inputs = (wanted, named, added, pins.of_project(), read(BUILD / "tools.txt"))
-    state = digest(sys.version, os.getcwd(), rust.version(), inputs)
+    inputs = (wanted, named, added, pins.of_project(), sources.of_project())
+    inputs_of_tools = (sys.version, rust.version(), read(BUILD / "tools.txt"))
+    known = digest(os.getcwd(), inputs, inputs_of_tools, read(BUILD / "pinned.txt"))
     result = json.loads(read(STAMP) or "{}")
+    state = digest(known, _state_of(result.get("folders", [])))
     if result.get("state") != state or not ENVIRONMENT.exists():
         say(f"installing the dependencies into {SITE}")
         shutil.rmtree(PROGRAM, ignore_errors=True)
         SITE.mkdir(parents=True)
-        found = resolve(added)
-        with _without_leftovers():
-            _install_for_host(found)
-            incomplete = _install(found)
-        result = {"state": state, "missing": {}, "warnings": []}
+        found, search = resolve(added)
+        local = [
+            os.path.relpath(it) for item in found.values() if (it := item.folder())
+        ]
+        with _without_leftovers(local):
+            _install_for_host(found, search)
+            incomplete = _install(found, search)
+        state = digest(known, _state_of(local))
+        result = {"state": state, "folders": local, "missing": {}, "warnings": []}
         for item, problem, modules in incomplete:
             is_known, advice = _knowledge(item.name)
             reason = f"{origin(item, found)} {problem}. {advice}".strip()
@@ -84,25 +84,39 @@ def install(added: list[str]) -> dict[str, str]:
     return dict(result["missing"])
 
 
+def _state_of(folders: list[str]) -> list[object]:
+    """Returns what decides the installed copies of local packages."""
+    state: list[object] = []
+    for folder in map(Path, folders):
+        state += [
+            read(folder / it) for it in ("pyproject.toml", "setup.cfg", "setup.py")
+        ]
+        if folder != Path() and folder not in _editable():
+            files = sorted([*folder.glob("[!.]*/**/*.py"), *folder.glob("*.py")])
+            state += [f"{it} {it.stat().st_mtime_ns}" for it in files]
+            state += sorted(it for it in _withheld_in(folder) if it.suffix != ".pyc")
+    return state
+
+
 @contextlib.contextmanager
-def _without_leftovers() -> Iterator[None]:
+def _without_leftovers(folders: list[str]) -> Iterator[None]:
     """setuptools copies a package into its folder `build`, with the ignored files."""
-    before = _copies()
+    before = _copies(folders)
     try:
         yield
     finally:
-        for file in _copies() - before:
+        for file in _copies(folders) - before:
             file.unlink()
 
 
-def _copies() -> set[Path]:
+def _copies(folders: list[str]) -> set[Path]:
     patterns = ("build/lib/**/*", "build/lib.*/**/*")
-    found = (it.glob(pattern) for it in _folders(LOCAL) for pattern in patterns)
+    found = (Path(it).glob(pattern) for it in folders for pattern in patterns)
     return {path for paths in found for path in paths if path.is_file()}
 
 
-def _install_for_host(found: dict[str, Package]) -> None:
-    uv("venv", "--clear", ENVIRONMENT)
+def _install_for_host(found: dict[str, Package], search: Search) -> None:
+    search.uv("venv", "--clear", ENVIRONMENT)
     python = f"--python={ENVIRONMENT / 'bin/python'}"
     lines = [_requirement(item) for item in found.values()]
     lines += [] if "pip" in found else ["pip"]
@@ -110,7 +124,7 @@ def _install_for_host(found: dict[str, Package]) -> None:
     native = (it for it in found.values() if it.wheel(LINUX) and not it.wheel(PURE))
     lines += [f"--only-binary={item.name}" for item in native]
     try:
-        uv("pip", "install", python, "-r", write("host.txt", lines))
+        search.uv("pip", "install", python, "-r", search.write("host.txt", lines))
     except Failure as error:
         (BUILD / "host.log").write_text(f"{error}\n", "utf-8")
         say(
@@ -119,20 +133,24 @@ def _install_for_host(found: dict[str, Package]) -> None:
         )
 
 
-def _install(found: dict[str, Package]) -> list[tuple[Package, str, list[str]]]:
+def _install(
+    found: dict[str, Package], search: Search
+) -> list[tuple[Package, str, list[str]]]:
     """Returns each incomplete package, with its problem and the modules that it lacks."""
     install = ("pip", "install", "--no-deps", f"--target={SITE}", "-r")
     for_wasi = [it for it in found.values() if it.wheel(WASI)]
     others = [it for it in found.values() if it not in for_wasi]
     usual = [it for it in others if it.wheel(PURE) or it.wheel(LINUX)]
-    uv(*install, write("wheels.txt", list(map(_requirement, usual))), *TARGET)
+    search.uv(
+        *install, search.write("wheels.txt", list(map(_requirement, usual))), *TARGET
+    )
     incomplete = []
     for item in (it for it in others if it not in usual):
         try:
             # uv's cache does not notice changed modules in a folder.
             is_local = not item.version and not re.search(r"https?:|ssh:", item.line)
             fresh = ["--reinstall"] if is_local else []
-            uv(*install, write("other.txt", [_requirement(item)]), *fresh)
+            search.uv(*install, search.write("other.txt", [_requirement(item)]), *fresh)
         except Failure as error:
             if not item.version or "hash mismatch" in str(error).lower():
                 raise
@@ -169,20 +187,31 @@ def _requirement(item: Package) -> str:
 
 
 def _remove_withheld(installed: importlib.metadata.Distribution) -> None:
-    """The copy of a local package may have files that Git ignores."""
-    if "dir_info" in (installed.read_text("direct_url.json") or ""):
-        withheld = json.loads(read(BUILD / "withheld.json") or "{}")
-        for file in installed.files or []:
-            paths = (path for path in withheld if f"/{path}".endswith(f"/{file}"))
-            if not all(_is_copy_of_source(path, str(file)) for path in paths):
+    """The copy of a local package may have files that Git or Docker ignores."""
+    origin = json.loads(installed.read_text("direct_url.json") or "{}")
+    folder = sources.folder_of(origin["url"]) if "dir_info" in origin else None
+    if not folder:
+        return
+    withheld = _withheld_in(folder)
+    names = {path.name for path in withheld}
+    for file in (it for it in installed.files or [] if it.name in names):
+        if any(path.parts[-len(file.parts) :] == file.parts for path in withheld):
+            # The ignored file may be a test of that name, or an earlier build's copy.
+            found = (
+                Path(os.path.relpath(it)) for it in folder.rglob(glob.escape(str(file)))
+            )
+            kept = (
+                it
+                for it in found
+                if it not in withheld and "/build/lib" not in f"/{it}"
+            )
+            if not any(filecmp.cmp(it, SITE / file, shallow=False) for it in kept):
                 (SITE / file).unlink()
 
 
-def _is_copy_of_source(path: str, file: str) -> bool:
-    """An earlier build's copy is ignored for its folder, so its source decides."""
-    root, is_copy, _ = f"./{path}".partition("/build/lib")
-    parents = [Path(root), *Path(root).glob("*/")] if is_copy else []
-    return any((parent / file).exists() for parent in parents)
+def _withheld_in(folder: Path) -> set[Path]:
+    listed = map(Path, json.loads(read(BUILD / "withheld.json") or "{}"))
+    return {it for it in listed if it.is_relative_to(os.path.relpath(folder))}
 
 
 def _remove_extensions(

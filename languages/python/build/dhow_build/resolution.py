@@ -5,9 +5,9 @@ import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from . import pins
+from . import indexes, pins, sources
+from .indexes import Search
 from .system import BUILD, PYTHON, Failure, package, read, say
-from .tools import settings, uv
 
 TARGET = ("--python-version", PYTHON, "--python-platform", "linux")
 # The adapter stands in for psycopg's binding to libpq, which is not a stable interface.
@@ -19,9 +19,8 @@ UNUSED = (
     *("psycopg-binary", "psycopg-c", "psycopg2", "psycopg2-binary"),
     *("watchfiles", "zuvloop"),
 )
-# The options in requirements that say where packages are.
-INDEXES = re.compile(r"(?m)^(?:-[if]|--(?:(?:extra-)?index-url|find-links|no-index)).*")
-LOCAL_LINKS = re.compile(r"^(?:-f|--find-links)[\s=]*([^\s=:][^:]*)$")
+# A repository and its revision.
+GIT = re.compile(r"git\+(\w+://[^/]*/[^@#]*?)(?:\.git)?/?(?:@([^#]*))?(?:#.*)?")
 
 
 @dataclass
@@ -44,48 +43,117 @@ class Package:
     wheels: list[File] = field(default_factory=list)
     source: File | None = None
 
+    def folder(self) -> Path | None:
+        """Returns the folder of a local package."""
+        place = re.sub(r"^-e |^[\w.-]+ @ ", "", self.line)
+        return None if self.version else sources.folder_of(place)
+
     def wheel(self, tags: str) -> File | None:
         pattern = re.compile(rf"-{tags}\.whl$")
         return next((it for it in self.wheels if pattern.search(it.url)), None)
 
 
-def write(name: str, lines: list[str]) -> Path:
-    """Writes requirements for uv, with the project's indexes."""
-    indexes = [
-        LOCAL_LINKS.sub(lambda it: f"-f {Path(it[1]).absolute().as_uri()}", line)
-        for line in INDEXES.findall(read(BUILD / "requirements.txt"))
-    ]
-    if settings().get("NO_INDEX", "0").lower() not in ("0", "false", "no", "off"):
-        indexes.append("--no-index")
-    (BUILD / name).write_text("".join(f"{it}\n" for it in indexes + lines), "utf-8")
-    return BUILD / name
-
-
-def resolve(added: list[str]) -> dict[str, Package]:
-    text = INDEXES.sub("", read(BUILD / "requirements.txt"))
+def resolve(added: list[str]) -> tuple[dict[str, Package], Search]:
+    """Returns the packages, and the indexes that have them."""
+    text = indexes.OPTIONS.sub("", read(BUILD / "requirements.txt"))
     # Only the project's own folders are packed, so all others are installed as copies.
     text = re.sub(r"(?m)^(-e|--editable)[\s=]*(?=\w+\+|file:|/|\.\./)", "", text)
-    wanted = [*text.splitlines(), *added]
+    named = sources.of_project()
+    declared, locked = _locate(text.splitlines(), pins.of_project(), named)
+    wanted = [*declared, *added]
     if any(package(line).startswith("psycopg") for line in wanted):
         wanted += ["psycopg", "scramp>=1.4,<2"]
-    locked = pins.of_project()
+    for pin in locked:
+        # With hashes, any index can only give the same files.
+        is_private = pin.index and not sources.is_pypi(pin.index)
+        if is_private and not pin.hashes and pin.name not in named.indexes:
+            named.require(pin.name, named.find(pin.index, Path(pin.file)))
+    search = indexes.of_project(named)
     try:
-        found = _compile(wanted, locked, [])
+        found = _compile(search, wanted, locked, [])
     except Failure:
-        stale = _stale_pins(wanted, locked)
+        stale = _stale_pins(search, wanted, locked)
         if not stale:
             raise
         locked = [pin for pin in locked if pin not in stale]
-        found = _compile(wanted, locked, [])
+        found = _compile(search, wanted, locked, [])
     if "psycopg" in found and not PSYCOPG_VERSIONS.fullmatch(found["psycopg"].version):
         say(f"warning: the program gets {PSYCOPG}, not {found['psycopg'].line}")
         locked = [pin for pin in locked if pin.name != "psycopg"]
-        found = _compile(wanted, locked, [PSYCOPG])
-    _add_files(found)
+        found = _compile(search, wanted, locked, [PSYCOPG])
+    _add_files(search, [it for it in found.values() if it.name not in named.indexes])
+    for index in dict.fromkeys(named.indexes.values()):
+        own = [it for it in found.values() if named.indexes.get(it.name) == index]
+        try:
+            _add_files(indexes.only(index), own)
+        except Failure as error:
+            raise Failure(
+                f"searching the index that the project names: {error}"
+            ) from None
+        for item in own:
+            files = [*item.wheels, *filter(None, [item.source])]
+            if all(it.sha256 for it in files):
+                item.hashes = tuple(f"sha256:{it.sha256}" for it in files)
     for item in found.values():
         name = pins.name_of(item.line)
         _apply_lock(item, [pin for pin in locked if pin.name == name])
-    return found
+    _report_unlocked(declared, found)
+    return found, search
+
+
+def _locate(
+    wanted: list[str], locked: list[pins.Pin], named: sources.Sources
+) -> tuple[list[str], list[pins.Pin]]:
+    """Moves each package's URL into a pin. An outdated lock file cannot override it."""
+    locations = dict(named.locations)
+    lines = []
+    for line in wanted:
+        found = pins.LOCATED.match(line)
+        if found and any(
+            pin.file != pins.OWN and pin.name == package(line) for pin in locked
+        ):
+            marker = line.partition(";")[2].partition("--hash")[0].strip()
+            url = sources.location(found[1], {"url": found[3]}, Path(pins.BESIDE))
+            others = [it for it in locations.get(package(line), []) if marker]
+            locations[package(line)] = [*others, (url or found[3], marker)]
+            line = f"{found[1]}{found[2] or ''}{line[found.end() :].partition('--hash')[0]}"
+        elif found:
+            locations.pop(package(line), None)
+        lines.append(line)
+    for name, listed in locations.items():
+        own = [pin for pin in locked if pin.name == name and pin.file != pins.OWN]
+        if not all(any(_is_locked(url, pin) for pin in own) for url, _ in listed):
+            locked = [pin for pin in locked if pin not in own]
+            locked += [pins.located(name, *it, pins.OWN) for it in listed]
+    return lines, locked
+
+
+def _is_locked(url: str, pin: pins.Pin) -> bool:
+    """A lock file has a commit in place of a repository's branch or tag."""
+    wanted, locked = GIT.fullmatch(url), GIT.fullmatch(pin.url)
+    if not wanted or not locked:
+        return url == pin.url
+    revision = wanted[2] or ""
+    # Some lock files do not say what was asked for.
+    is_named = (
+        not pin.revisions or pin.revisions == (locked[2],) or revision in pin.revisions
+    )
+    if re.fullmatch(r"[0-9a-f]{40}", revision):
+        is_named = False
+    return wanted[1] == locked[1] and (
+        is_named or (locked[2] or "").startswith(revision)
+    )
+
+
+def _report_unlocked(declared: list[str], found: dict[str, Package]) -> None:
+    file, rows = pins.lock()
+    locked = {package(row["name"]) for row in rows}
+    for name in sorted(set(map(package, declared)) - locked) if file else []:
+        if name in found and found[name].version:
+            say(
+                f"warning: the program gets {found[name].line}, which {file} lacks\n"
+                "hint: update the lock file"
+            )
 
 
 def origin(item: Package, found: dict[str, Package]) -> str:
@@ -97,19 +165,23 @@ def origin(item: Package, found: dict[str, Package]) -> str:
     return f"{named} (required by {', for '.join(chain[1:])})" if chain[1:] else named
 
 
-def _stale_pins(wanted: list[str], locked: list[pins.Pin]) -> list[pins.Pin]:
+def _stale_pins(
+    search: Search, wanted: list[str], locked: list[pins.Pin]
+) -> list[pins.Pin]:
     """Returns the pins of a requirements.txt that the declared dependencies rule out.
 
     Hashes ask that nothing else be installed, so a pin with one is never given up.
     """
-    loose = [pin for pin in locked if pin.file == pins.BESIDE and not pin.hashes]
+    loose = [
+        pin for pin in locked if pin.file == pins.BESIDE and not (pin.hashes or pin.url)
+    ]
     if not loose:
         return []
     # uv keeps the versions in its output file where it can.
     preferred = BUILD / "preferred.txt"
     preferred.write_text("\n".join(pin.line for pin in loose), "utf-8")
     kept = [pin for pin in locked if pin not in loose]
-    found = _compile(wanted, kept, [], preferred)
+    found = _compile(search, wanted, kept, [], preferred)
     used = [pin for pin in loose if pin.name in found]
     stale = [pin for pin in used if not _is_same(pin.version, found[pin.name].version)]
     for pin in stale:
@@ -121,6 +193,7 @@ def _stale_pins(wanted: list[str], locked: list[pins.Pin]) -> list[pins.Pin]:
 
 
 def _compile(
+    search: Search,
     wanted: list[str],
     locked: list[pins.Pin],
     overrides: list[str],
@@ -137,8 +210,14 @@ def _compile(
         (BUILD / f"{option}.txt").write_text("\n".join(lines), "utf-8")
         options += [f"--{option}={BUILD / option}.txt"]
     try:
-        text = uv(
-            *("pip", "compile", str(write("wanted.txt", wanted)), *TARGET, *options),
+        text = search.uv(
+            *(
+                "pip",
+                "compile",
+                str(search.write("wanted.txt", wanted)),
+                *TARGET,
+                *options,
+            ),
             *("--no-header", "--annotation-style=line"),
             is_constrained=True,
         )
@@ -151,6 +230,11 @@ def _compile(
     found = {}
     for row in (read(output) if output else text).splitlines():
         line, _, via = (part.strip() for part in row.partition(" # via "))
+        # uv follows the `tool.uv.sources` of local packages, which may be editable.
+        folder = sources.folder_of(line[3:]) if line.startswith("-e ") else None
+        if folder and "-r " not in via:
+            line = f"{sources.name_in(folder)} @ {folder.absolute().as_uri()}"
+            line = line.removeprefix(" @ ")
         users = [it for it in via.split(", ") if it and not it.startswith("-")]
         pinned = re.fullmatch(r"[\w.-]+===?(\S+)", line)
         name = package(line) if pinned or " @ " in line else line
@@ -161,11 +245,20 @@ def _compile(
     return found
 
 
-def _add_files(found: dict[str, Package]) -> None:
+def _add_files(search: Search, items: list[Package]) -> None:
     """Lists the files for all platforms, because uv knows none for WASI."""
-    lines = [item.line for item in found.values() if item.version]
-    text = uv(
-        *("pip", "compile", write("resolved.txt", lines), "--no-deps", "--universal"),
+    found = {item.name: item for item in items if item.version}
+    if not found:
+        return
+    lines = [item.line for item in found.values()]
+    text = search.uv(
+        *(
+            "pip",
+            "compile",
+            search.write("resolved.txt", lines),
+            "--no-deps",
+            "--universal",
+        ),
         *("--python-version", PYTHON, "--format=pylock.toml"),
     )
     for row in tomllib.loads(text).get("packages", []):

@@ -5,6 +5,7 @@ import functools
 import os
 import re
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 from .system import BUILD, CACHE, digest, exclusively, output, package, read, say
@@ -63,8 +64,13 @@ def settings() -> dict[str, str]:
     return {k: v for k, v in found.items() if v and k not in os.environ}
 
 
-def uv(*arguments: str | Path, is_constrained: bool = False) -> str:
-    variables = UV | settings()
+def uv(
+    *arguments: str | Path,
+    indexes: Mapping[str, str],
+    is_constrained: bool = False,
+) -> str:
+    """`indexes` has the variables that select the project's own."""
+    variables = UV | settings() | dict(indexes)
     if not is_constrained:
         variables.pop("UV_CONSTRAINT", None)
     return output(folder() / "uv", "--quiet", *arguments, variables=variables)

@@ -147,10 +147,9 @@ class Packages(unittest.TestCase):
         self.assertFalse(os.path.exists("built"))
 
     def test_only_the_new_copies_of_setuptools_are_removed(self):
-        Path(".dhow/requirements.txt").write_text("./a")
         Path("a/build/lib").mkdir(parents=True)
         Path("a/build/lib/old.py").touch()
-        with packages._without_leftovers():
+        with packages._without_leftovers(["a"]):
             Path("a/build/lib/secret.py").touch()
             Path("a/build/page.html").touch()
         left = {path.name for path in Path("a").rglob("*.*")}
@@ -170,12 +169,10 @@ class Packages(unittest.TestCase):
         self.assertFalse(list(packages.SITE.rglob("secret.py")))
         # The copy follows its source, whatever an earlier build has left.
         Path("lib/own/__init__.py").write_text("2")
-        Path(".dhow/withheld.json").write_text('{"lib/build/lib/own/__init__.py": 1}')
+        others = ["lib/build/lib/own/__init__.py", "lib/tests/own/__init__.py"]
+        Path(".dhow/withheld.json").write_text(json.dumps(dict.fromkeys(others, 1)))
         self.assertEqual(self.install("./lib"), {"own": "2"})
-        Path("lib/own/secret.py").unlink()
-        self.assertFalse(
-            packages._is_copy_of_source("lib/build/lib/own/secret.py", "own/secret.py")
-        )
+        self.assertTrue(list(packages.SITE.rglob("secret.py")))
         outside = f"-e ../{Path.cwd().name}/lib"
         self.assertEqual(self.install(outside), {"own": "2"})
         for line in ("-e ./lib", "-e lib"):
