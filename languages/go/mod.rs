@@ -1,5 +1,6 @@
 //! Go, whose adapter is an overlay of the standard library.
 
+mod programs;
 mod recipe;
 mod sources;
 mod templates;
@@ -38,6 +39,7 @@ pub(crate) static LANGUAGE: Language = Language {
         home: "",
         mounts_hide_files: true,
         vendored: &["/vendor/"],
+        compiler: Some(programs::COMPILER),
         sources: sources::of,
         is_listed: |_, _, _| false,
         variant: None,

@@ -47,7 +47,7 @@ fn go_imports(text: &str) -> Vec<&str> {
 }
 
 /// Applies Go's build constraints: the end of the file's name, and its `//go:build` line.
-fn is_built(path: &str, text: &str, tags: &[&str]) -> bool {
+pub(super) fn is_built(path: &str, text: &str, tags: &[&str]) -> bool {
     let suffixes = path.rsplit('/').next().unwrap_or(path).trim_end_matches(".go").split('_').skip(1);
     let is_platform = |part: &&str| GO_PLATFORMS.split(' ').any(|platform| platform == *part);
     let is_named = suffixes.collect::<Vec<_>>().into_iter().rev().take_while(is_platform).all(|it| tags.contains(&it));

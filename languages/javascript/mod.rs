@@ -48,6 +48,7 @@ const HANDLERS: Applications = Applications {
     home: "",
     mounts_hide_files: false,
     vendored: &[],
+    compiler: None,
     sources: |folder, entry| Some(sources::of(folder, entry)),
     is_listed: |_, _, _| false,
     variant: None,

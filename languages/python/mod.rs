@@ -60,6 +60,7 @@ const HANDLERS: Applications = Applications {
     home: "/app",
     mounts_hide_files: false,
     vendored: &[],
+    compiler: None,
     sources: sources::of,
     is_listed: sources::is_listed,
     variant: None,

@@ -23,6 +23,11 @@ pub(super) fn command_module(entry: &str) -> Option<String> {
 pub(super) fn of_command(folder: Folder<'_>, entry: &str) -> Option<Sources> {
     let is_tool =
         |module: &String| regex(r"^(conftest|fabfile|manage|noxfile|setup|tests?([._].*)?)$").is_match(module);
+    // Unlike a module, a script is not searched for.
+    let script = entry.split(' ').find(|word| !word.starts_with('-') && !word.starts_with("python"));
+    if script.is_some_and(|it| it.ends_with(".py") && folder.text(it).is_none()) {
+        return None;
+    }
     let sources = of(folder, &command_module(entry).filter(|module| !is_tool(module))?)?;
     let asgi = regex(r"(?m)^(from|import) (fastapi|starlette|litestar|quart)\b");
     let is_served = !entry.starts_with("uvicorn ") || sources.files.iter().any(|(_, text)| asgi.is_match(text));

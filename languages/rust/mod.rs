@@ -1,6 +1,7 @@
 //! Rust, which Cargo builds for WASI. For an application, a driver first edits copies of tokio and a few other crates.
 
 mod program;
+mod programs;
 mod recipe;
 mod sources;
 mod templates;
@@ -43,6 +44,7 @@ pub(crate) static LANGUAGE: Language = Language {
         home: "",
         mounts_hide_files: true,
         vendored: &["/vendor/"],
+        compiler: Some(programs::COMPILER),
         sources: sources::of,
         is_listed: |_, _, _| false,
         variant: None,

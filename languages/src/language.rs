@@ -3,7 +3,7 @@
 use crate::ALL;
 use crate::libraries::Libraries;
 use crate::recipe::{Read, Recognizer};
-use crate::sources::{Folder, Sources};
+use crate::sources::{Compiler, Folder, Sources};
 use crate::templates::catalog::Template;
 use crate::tools::Toolchain;
 
@@ -35,7 +35,7 @@ pub struct Applications {
     /// A build fails without the project file.
     pub needs_project_file: bool,
     /// The node serves HTTP for it. Otherwise it listens on its own sockets.
-    pub(crate) is_handler: bool,
+    pub is_handler: bool,
     /// The start of a container's command that runs one of `commands` under `[app]`.
     pub command_prefix: Option<&'static str>,
     /// The default working directory, where the project's files appear. Empty means `/`.
@@ -44,6 +44,8 @@ pub struct Applications {
     pub mounts_hide_files: bool,
     /// Folders of dependencies within a project, in the syntax of `.gitignore`.
     pub vendored: &'static [&'static str],
+    /// `None` if an interpreter runs the program.
+    pub compiler: Option<Compiler>,
     /// Follows the imports from an entry.
     pub(crate) sources: fn(Folder<'_>, &str) -> Option<Sources>,
     /// Whether a variable at `PATH:LINE` is that of a loop over a folder. The loop's own line is judged instead.

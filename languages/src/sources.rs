@@ -2,7 +2,8 @@
 
 use crate::Applications;
 use crate::recipe::Read;
-use regex_lite::Regex;
+
+pub use regex_lite::Regex;
 
 /// A folder that may hold an application.
 #[derive(Clone, Copy)]
@@ -35,17 +36,40 @@ impl Sources {
     }
 }
 
+/// Runs a tool outside the project, and returns its output if it succeeds.
+///
+/// The first words may set variables. In the words and in the output, [`ROOT`] stands for the project's path.
+pub type Ask<'a> = &'a dyn Fn(&[&str]) -> Option<String>;
+
+pub const ROOT: &str = "{root}";
+
+/// A program that a project can compile.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Program {
+    /// The name of its binary.
+    pub name: String,
+    pub entry: String,
+}
+
+/// The parts of a compiled language that connect a Dockerfile's binary with its source.
+pub struct Compiler {
+    /// Lists the programs with the language's own tool, or by their usual places if that fails.
+    pub programs: fn(Folder<'_>, Ask<'_>) -> Vec<Program>,
+    /// Reads a command that builds a binary under another name, and returns that file and the source's path.
+    pub built: fn(&[String]) -> Option<(&str, &str)>,
+}
+
 /// Checks that an import names a package or a part of it.
 pub fn is_within(import: &str, package: &str) -> bool {
     import.strip_prefix(package).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
-pub(crate) fn parent(path: &str) -> &str {
+pub fn parent(path: &str) -> &str {
     path.rsplit_once('/').map_or("", |(folder, _)| folder)
 }
 
 /// Joins two paths, and resolves `.` and `..`.
-pub(crate) fn join(folder: &str, path: &str) -> String {
+pub fn join(folder: &str, path: &str) -> String {
     let mut parts = Vec::new();
     for part in folder.split('/').chain(path.split('/')).filter(|part| !matches!(*part, "" | ".")) {
         match parts.last() {

@@ -86,7 +86,7 @@ impl Project {
         }
         for Component { name, directory, .. } in &project.components {
             let is_plain = ![SETTINGS, LOCK].iter().any(|file| directory.join(file).exists());
-            if is_plain && matches!(application::examine(directory, |found| found.needs_adapter()), Ok(Ok(true))) {
+            if is_plain && application::needs_adapter(directory) {
                 output::note(format!(
                     "warning: `{name}` looks like a server, which gets no requests before `dhow init`"
                 ));

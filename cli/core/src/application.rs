@@ -1,36 +1,40 @@
 //! Recognizes an existing application from its files, for `dhow init` and `dhow doctor`.
 //!
-//! The knowledge about each language is in `dhow-languages`. Nothing is built or run.
+//! The Dockerfile is the first source. For what it does not say, the rules in `dhow-languages` read the source. Nothing
+//! is built or run, except that the caller may ask a compiler for its list of programs.
 
-mod commands;
+mod adoption;
+mod container;
+mod copies;
 mod databases;
+mod dockerfile;
+mod entry;
 mod files;
+mod migration;
 mod paths;
 mod reads;
+mod report;
 mod rules;
+mod shell;
 #[cfg(test)]
 mod tests;
+mod volumes;
 
 use crate::project::objects::name_from;
+use dhow_languages::docker::Context;
 use dhow_languages::libraries::{self, Library};
 use dhow_languages::recipe::{Read, SETTINGS};
 use dhow_languages::settings::Settings;
-use dhow_languages::sources::{Folder, Sources};
-use dhow_languages::templates::existing::Needs;
-use dhow_languages::templates::{self, File};
+use dhow_languages::sources::{Ask, Folder, Program, Regex, Sources};
+use dhow_languages::templates;
 use dhow_languages::{ALL, Applications, Language};
 use dhow_types::ColdSort as _;
+use dockerfile::{Image, Listing, Omission};
 use rules::{Hit, Rule, Rules};
-use serde_json::json;
+use std::rc::Rc;
 
-/// The port of an application that names none.
-const PORT_DEFAULT: u16 = 8080;
-
-/// The entries whose imports are followed in search of a server. Further ones are not considered.
-const ENTRIES_MAX: usize = 16;
-
-/// Signs that an application takes variables from `.env`.
-const ENV_FILES: [&str; 4] = [".env", ".env.example", ".env.sample", ".example.env"];
+pub use adoption::Adoption;
+pub use report::Report;
 
 /// Files of projects that bring their own way to WebAssembly.
 const OWN_BUILDS: [&str; 3] = ["dhow.lock", "spin.toml", ".wash/config.yaml"];
@@ -75,19 +79,44 @@ pub struct Application<'a> {
     pub is_adopted: bool,
     /// The value of `include` under `[app]`.
     include: Vec<String>,
+    /// The Dockerfile's command runs `entry`.
+    is_stated: bool,
+    /// The programs of a compiled language.
+    programs: Vec<Program>,
+    /// The working directory. Empty means `/`.
+    directory: String,
     folder: Folder<'a>,
+    host: Host<'a>,
+    project: Rc<Project>,
     rules: Rules,
     sources: Sources,
 }
 
-/// The result of `dhow init`.
-pub struct Adoption {
-    /// The recognized properties, as labels and values.
-    pub facts: Vec<(&'static str, String)>,
-    pub settings: File,
-    pub manifests: Vec<File>,
-    /// The places that must change, or be checked, before the databases outlive a Pod.
-    pub changes: Vec<String>,
+/// The knowledge that only the machine with the folder has.
+#[derive(Clone, Copy)]
+pub struct Host<'a> {
+    pub ask: Ask<'a>,
+    /// The paths of the symbolic links that lead out of the folder.
+    pub outward_links: &'a [String],
+}
+
+/// The facts about a folder that hold for each language.
+struct Project {
+    listing: Listing,
+    /// It is empty without a Dockerfile.
+    image: Image,
+    context: Context,
+    path_pattern: Regex,
+}
+
+impl Project {
+    fn read(folder: Folder<'_>) -> Self {
+        let listing = Listing::new(folder.paths);
+        let image = dockerfile::find(folder, &listing);
+        // The build reports an invalid ignore file.
+        let context = Context::read(folder.read, None).unwrap_or_default();
+        Self { listing, image, context, path_pattern: container::path_pattern() }
+    }
 }
 
 /// Checks for a file that marks a language. Other folders need not be listed.
@@ -104,8 +133,8 @@ fn markers() -> String {
 }
 
 impl<'a> Application<'a> {
-    /// Prefers a language with a server, because a `package.json` may only build another language's assets.
-    pub fn examine(folder: Folder<'a>) -> Result<Self, Unrecognized> {
+    /// Prefers the language that the Dockerfile starts, and else one with a server, because a `package.json` may only build another language's assets.
+    pub fn examine(folder: Folder<'a>, host: Host<'a>) -> Result<Self, Unrecognized> {
         let has = |file: &&str| (folder.read)(file).is_some();
         let settings = folder.text(SETTINGS).map(|text| Settings::parse(&text)).transpose();
         let settings = settings.map_err(Unrecognized::Settings)?;
@@ -117,17 +146,26 @@ impl<'a> Application<'a> {
             Some(entry) => vec![Language::of_entry(entry)],
             None => Language::with_variants().filter(|(_, it)| (it.is_used)(folder.read)).collect(),
         };
-        let mut found: Vec<_> = used.into_iter().map(|(language, it)| Self::new(folder, language, it, entry)).collect();
         let others = ALL.iter().filter(|it| it.applications.is_none()).filter_map(|it| Some(it.project?.0));
         let is_marked = OWN_BUILDS.into_iter().chain(others).any(|file| has(&file));
+        if entry.is_none() && (settings.is_some() || is_marked) {
+            return Err(Unrecognized::OwnBuild);
+        }
+        let project = Rc::new(Project::read(folder));
+        let mut found: Vec<_> = used.into_iter().map(|it| Self::new(folder, host, &project, it, entry)).collect();
         let has_own_build = |it: &Self| {
             it.first(&it.rules.own_build).is_some()
                 || (it.first(&it.rules.plain_entry).is_some() && !it.is_plain_server())
         };
-        if entry.is_none() && (settings.is_some() || is_marked || found.iter().any(has_own_build)) {
+        if entry.is_none() && found.iter().any(has_own_build) {
             return Err(Unrecognized::OwnBuild);
         }
-        let server = found.iter().position(|it| it.framework.is_some() || app.is_some());
+        // Any product of a build can pass for a compiled program.
+        let stated = found.iter().filter(|it| it.is_stated).min_by_key(|it| it.support.compiler.is_some());
+        let stated = stated.map(|it| it.language.name);
+        let is_open = |it: &Self| stated.is_none_or(|name| it.language.name == name && it.entry.is_some());
+        let server = found.iter().position(|it| is_open(it) && (it.framework.is_some() || app.is_some()));
+        let server = server.or_else(|| found.iter().position(|it| is_open(it) && it.is_stated));
         if let (None, Some((_, language))) = (server, OTHER_LANGUAGES.iter().find(|(file, _)| has(file))) {
             return Err(Unrecognized::OtherLanguage(language));
         }
@@ -140,6 +178,7 @@ impl<'a> Application<'a> {
             let more = scripted.find_map(|(_, it)| Sources::of(it, folder, script)).unwrap_or_default();
             chosen.sources.files.extend(more.files);
         }
+        chosen.settle_directory();
         let declared = chosen.hits(&chosen.rules.name).into_iter().map(|hit| hit.value).filter(|_| app.is_none());
         let mut names = declared.chain([folder.name.to_owned()]).map(|name| name_from(&name));
         let name = settings
@@ -150,105 +189,64 @@ impl<'a> Application<'a> {
         Ok(chosen)
     }
 
-    /// Chooses the first entry that leads to a server, or else the first that exists.
     fn new(
         folder: Folder<'a>,
-        language: &'static Language,
-        support: &'static Applications,
+        host: Host<'a>,
+        project: &Rc<Project>,
+        (language, support): (&'static Language, &'static Applications),
         given: Option<&str>,
     ) -> Self {
-        let (rules, sources, name) = (Rules::of(support), Sources::default(), String::new());
         let mut this = Self {
-            name,
+            name: String::new(),
             language,
             support,
             framework: None,
             entry: None,
             is_adopted: false,
             include: Vec::new(),
+            is_stated: false,
+            programs: Vec::new(),
+            directory: String::new(),
             folder,
-            rules,
-            sources,
+            host,
+            project: Rc::clone(project),
+            rules: Rules::of(support),
+            sources: Sources::default(),
         };
-        let guessed = || this.values(&this.rules.entry);
-        let entries = given.map_or_else(guessed, |entry| vec![entry.to_owned()]);
-        let existing = entries.into_iter().filter_map(|entry| Some((Sources::of(support, folder, &entry)?, entry)));
-        for (sources, entry) in existing.take(ENTRIES_MAX) {
-            let is_server = !rules::hits(&this.rules.framework, folder, &sources).is_empty();
-            if is_server || this.entry.is_none() {
-                (this.sources, this.entry) = (sources, Some(entry));
-            }
-            if is_server {
-                break;
-            }
-        }
-        // A command may name a file that only the build makes.
-        this.entry = this.entry.or(given.filter(|entry| entry.contains(' ')).map(str::to_owned));
-        this.framework = this.first(&this.rules.framework).map(|hit| hit.value);
+        this.directory = this.mirrored_directory();
+        this.choose_entry(given);
         this
     }
 
     /// Checks for a server that gets no requests without `[app]`.
     pub fn needs_adapter(&self) -> bool {
-        self.framework.is_some() && !self.is_plain_server()
+        self.is_server() && !self.is_plain_server()
+    }
+
+    fn is_server(&self) -> bool {
+        self.framework.is_some() || (self.is_stated && !self.image().ports.is_empty())
     }
 
     /// Checks for a server that builds without `[app]`, so that it needs only manifests.
     fn is_plain_server(&self) -> bool {
-        self.framework.is_some() && self.first(&self.rules.plain_entry).is_some_and(|hit| Some(hit.value) == self.entry)
+        self.is_server() && self.first(&self.rules.plain_entry).is_some_and(|hit| Some(hit.value) == self.entry)
     }
 
     /// The advice for an application whose entry was not found.
     pub fn entry_advice(&self) -> String {
-        format!(
-            "no entry was found. If there is one, set `entry` under `[app]` in {SETTINGS} to {}",
-            self.rules.entry_is
-        )
+        let setting = format!("set `entry` under `[app]` in {SETTINGS} to");
+        let programs: Vec<_> = self.programs.iter().map(|program| format!("\"{}\"", program.entry)).collect();
+        match programs.len() {
+            0 | 1 => format!("no entry was found. If there is one, {setting} {}", self.rules.entry_is),
+            _ => format!(
+                "it has several programs. Which one should run?\nhint: {setting} one of {}",
+                programs.join(", ")
+            ),
+        }
     }
 
-    /// Returns `None` without an entry.
-    pub fn adoption(&self) -> Option<Adoption> {
-        let (entry, rules) = (self.entry.as_ref()?, &self.rules);
-        let ports = self.hits(&rules.port).into_iter();
-        let port = ports.filter_map(|hit| Some((hit.value.parse().ok().filter(|port| *port != 0)?, hit.place))).next();
-        let (port, origin) = port.unwrap_or((PORT_DEFAULT, "the default".to_owned()));
-        let (sqlite, folders, database) = (self.first(&rules.sqlite), self.folders(), self.first(&rules.postgres));
-        let include = self.outside_of(&folders, self.wanted_files());
-        let migration = self.first(&rules.migration);
-        let migration = migration.map(|hit| Hit { value: hit.value.replace("{entry}", entry), ..hit });
-        let mut facts = vec![
-            ("name", self.name.clone()),
-            ("language", self.language.name.to_owned()),
-            ("server", self.framework.clone().unwrap_or_else(|| "none found, so there is no Service".to_owned())),
-            ("entry", entry.clone()),
-        ];
-        facts.extend(self.framework.as_ref().map(|_| ("port", format!("{port} ({origin})"))));
-        facts.extend(include.iter().map(|pattern| ("include", pattern.clone())));
-        let fact = |label, hit: &Hit| (label, format!("{} ({})", hit.value, hit.place));
-        facts.extend(folders.iter().map(|hit| fact("volume", hit)));
-        facts.extend(database.iter().map(|hit| fact("database", hit)));
-        facts.extend(migration.iter().map(|hit| fact("migration", hit)));
-        let advice = format!(".env is not packed: put those that it needs into the Secret `{}-env`", self.name);
-        facts.extend(ENV_FILES.iter().find_map(|file| self.folder.text(file)).map(|_| ("variables", advice)));
-        let needs = Needs {
-            name: &self.name,
-            language: self.language,
-            port: self.framework.as_ref().map(|_| port),
-            has_sqlite: sqlite.is_some(),
-            folders: folders.iter().map(|hit| hit.value.as_str()).collect(),
-            has_postgres: database.is_some(),
-            migration: migration.as_ref().map(|hit| hit.value.as_str()),
-        };
-        // JSON's strings and lists are valid in TOML.
-        let mut text = format!("name = {}\n", json!(self.name));
-        if !self.is_plain_server() || !include.is_empty() {
-            text.push_str(&format!("\n[app]\nentry = {}\n", json!(entry)));
-        }
-        let script = needs.migration.and_then(|command| command.strip_prefix(self.support.command_prefix?));
-        text.extend(script.map(|script| format!("commands = {}\n", json!([script]))));
-        text.extend((!include.is_empty()).then(|| format!("include = {}\n", json!(include))));
-        let (manifests, changes) = (needs.manifests(), self.database_changes(&needs.folders));
-        Some(Adoption { facts, settings: File { path: SETTINGS, text }, manifests, changes })
+    fn image(&self) -> &Image {
+        &self.project.image
     }
 
     /// The declared dependencies with their rows, except those that the build replaces.

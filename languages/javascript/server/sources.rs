@@ -2,7 +2,7 @@
 
 use super::{HOME, MANAGERS};
 use crate::javascript::{is_script, sources};
-use crate::sources::{Folder, Sources, join, parent, regex};
+use crate::sources::{Folder, Sources, is_within, join, parent, regex};
 use regex_lite::Captures;
 use serde_json::Value as Tree;
 
@@ -34,7 +34,25 @@ pub(super) fn of(folder: Folder<'_>, command: &str) -> Sources {
     let mut found = words.flat_map(originals).map(|path| sources::of(folder, &path));
     match found.find(|it| it.files.first().is_some_and(is_program)) {
         Some(found) => with_plain_paths(found),
-        None => Sources { files: Vec::from_iter(is_managed.then(|| ("package.json".to_owned(), text.clone()))) },
+        None => {
+            let exists = runs_without_source(command, &package);
+            Sources { files: Vec::from_iter(exists.then(|| ("package.json".to_owned(), text.clone()))) }
+        }
+    }
+}
+
+/// Checks for a script that the package has, or for a file of a dependency or of its build.
+fn runs_without_source(command: &str, package: &Tree) -> bool {
+    let words: Vec<_> = command.split(' ').filter(|word| !word.starts_with('-')).collect();
+    match words[..] {
+        ["node", file, ..] => match file.strip_prefix("node_modules/") {
+            Some(rest) => package["dependencies"]
+                .as_object()
+                .is_some_and(|all| rest.starts_with(".bin/") || all.keys().any(|it| is_within(rest, it))),
+            None => package["scripts"]["build"].is_string() && regex(r"(^|/)(dist|build|out|\.output)/").is_match(file),
+        },
+        ["npm", "run", script] | ["npm", script] => package["scripts"][script].is_string(),
+        _ => MANAGERS.iter().any(|manager| command.starts_with(manager)),
     }
 }
 

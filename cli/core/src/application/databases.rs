@@ -11,17 +11,17 @@ use std::collections::BTreeSet;
 const DEFAULT: &str = "default";
 
 impl Application<'_> {
-    /// The mount paths for the databases, including those that have yet to move there.
-    pub(super) fn database_folders(&self) -> Vec<Hit> {
+    /// The mount paths for the databases, including those that have yet to move there, and whether each is a mere guess.
+    pub(super) fn database_folders(&self) -> Vec<(Hit, bool)> {
         let guess = || self.values(&self.rules.database_defaults).iter().find_map(|text| self.path_of(text));
         let mount = |(hit, known): (Hit, Option<Known>)| {
             let known = known.or_else(guess);
             let folder = known.as_ref().map_or("", |it| it.split().0);
             let value = match self.can_mount(folder) {
                 true => self.mount_path(folder)?,
-                false => absolute(&absolute(self.home(), folder), self.new_folder_in(folder)),
+                false => absolute(&absolute(&self.directory, folder), self.new_folder_in(folder)),
             };
-            Some(Hit { value, ..hit })
+            Some((Hit { value, ..hit }, known.is_none()))
         };
         self.databases().into_iter().filter_map(mount).collect()
     }
@@ -33,7 +33,7 @@ impl Application<'_> {
                 let mounts = mounts.join("` or `");
                 return Some(format!("{place}: the database's path is computed. Make sure that it is in `{mounts}`"));
             };
-            let (full, (folder, name)) = (absolute(self.home(), &known.path), known.split());
+            let (full, (folder, name)) = (absolute(&self.directory, &known.path), known.split());
             let (new, place) = (self.new_folder_in(folder), self.only_place_of(&known.path).unwrap_or(place));
             let remedy = match name {
                 _ if mounts.iter().any(|mount| is_within(&full, mount)) => return None,
@@ -67,20 +67,15 @@ impl Application<'_> {
 
     /// A claim cannot take the place of a folder whose code or files the program needs.
     fn can_mount(&self, folder: &str) -> bool {
-        let is_needed = |own: String| {
-            if !self.support.mounts_hide_files {
-                return self.has_sources(&own);
-            }
-            let wanted = self.wanted_files();
-            self.folder.paths.iter().any(|path| is_within(path, &own) && wanted.iter().any(|it| matches(it, path)))
-        };
-        let mount = self.mount_path(folder);
-        mount.is_some_and(|mount| !self.in_project(&mount).is_some_and(is_needed))
+        let has_code = |mount: &str| self.in_project(mount).is_some_and(|own| self.has_sources(&own));
+        let is_needed =
+            |mount: &str| if self.support.mounts_hide_files { self.hides_wanted_files(mount) } else { has_code(mount) };
+        self.mount_path(folder).is_some_and(|mount| !is_needed(&mount))
     }
 
     /// The name of a subfolder for the databases of a folder that cannot be mounted.
     fn new_folder_in(&self, folder: &str) -> &'static str {
-        if self.can_mount(&absolute(&absolute(self.home(), folder), "data")) { "data" } else { "sqlite-data" }
+        if self.can_mount(&absolute(&absolute(&self.directory, folder), "data")) { "data" } else { "sqlite-data" }
     }
 
     /// The line that spells a path's last name, which may be far from the one that opens it.

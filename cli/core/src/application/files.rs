@@ -1,32 +1,55 @@
 //! Finds the folders that an application writes into.
 
 use super::Application;
+use super::dockerfile::Origin;
 use super::paths::{Known, absolute};
+use super::report::Report;
 use super::rules::Hit;
 use dhow_languages::sources::{is_within, regex};
-use dhow_types::ColdSort;
 
 /// The folder whose files are not meant to last.
 pub(super) const TEMPORARY: &str = "/tmp";
 /// The folders that get no mount.
 const SYSTEM: [&str; 5] = [TEMPORARY, "/dev", "/etc", "/proc", "/sys"];
 
+/// The folders that the builds of JavaScript fill.
+const BUILD_OUTPUT: [&str; 4] = [".output", "build", "dist", "node_modules"];
+
 impl Application<'_> {
-    /// The default working directory, where the project's files appear.
+    /// The directory in which the project's files appear.
     pub(super) fn home(&self) -> &'static str {
         self.support.home
     }
 
-    /// The mount paths for the folders that the program creates or writes into. None is inside another.
-    pub(super) fn folders(&self) -> Vec<Hit> {
-        let mount = |(hit, known): (Hit, Known)| {
-            let known = Some(known).filter(|known| !self.is_project_file(known))?;
-            Some(Hit { value: self.mount_path(known.split().0)?, ..hit })
-        };
-        let mut found: Vec<_> = self.targets().into_iter().filter_map(mount).chain(self.database_folders()).collect();
-        found.cold_sort_by(|a, b| a.value.split('/').cmp(b.value.split('/')));
-        found.dedup_by(|inner, outer| is_within(&inner.value, &outer.value));
+    /// The mount paths for the folders that the source creates or writes into. One that cannot be mounted is a question.
+    pub(super) fn folders(&self, has_stated: bool, report: &mut Report) -> Vec<Hit> {
+        let mut found = Vec::new();
+        for (hit, known) in self.targets().into_iter().filter(|(_, known)| !self.is_project_file(known)) {
+            let folder = known.split().0;
+            let full = absolute(&self.directory, folder);
+            match self.mount_path(folder) {
+                // Such a folder has documents or samples, which a tool of the project writes.
+                Some(value) if has_stated && self.is_outside_image(&value) => {}
+                Some(value) => found.push(Hit { value, ..hit }),
+                None if self.is_system(&full) => {}
+                None => report.ask(format!(
+                    "Must the files that {} writes into `{full}` last? A claim there would hide a part of the program",
+                    hit.place
+                )),
+            }
+        }
+        found.extend(
+            self.database_folders().into_iter().filter(|(_, is_guess)| !(has_stated && *is_guess)).map(|it| it.0),
+        );
         found
+    }
+
+    /// Whether the project has files in a folder that the Dockerfile's image lacks.
+    fn is_outside_image(&self, folder: &str) -> bool {
+        let own = self.in_project(folder).filter(|own| self.project.listing.is_folder(own));
+        own.is_some_and(|own| {
+            self.support.compiler.is_none() && !self.project.listing.files_at(&own).any(|it| self.is_in_image(it))
+        })
     }
 
     /// Narrows the patterns so that they match nothing below a mount, not even files that Git ignores.
@@ -70,23 +93,54 @@ impl Application<'_> {
     }
 
     fn is_project_file(&self, known: &Known) -> bool {
-        known.is_whole && self.folder.paths.iter().any(|path| path == known.path.trim_start_matches("./"))
+        known.is_whole && self.in_project(&known.path).is_some_and(|own| self.project.listing.is_file(&own))
     }
 
     /// A relative path is mounted at its outermost folder that has none of the project's files.
     pub(super) fn mount_path(&self, path: &str) -> Option<String> {
-        let is_new = |folder: &&str| !self.folder.paths.iter().any(|path| is_within(path, folder));
+        let is_new = |folder: &&str| {
+            let is_listed = self.in_project(folder).is_some_and(|own| self.project.listing.has(&own));
+            !is_listed && !self.hides_program(&absolute(&self.directory, folder))
+        };
         let path = path.trim_start_matches("./");
         let mut outer = path.match_indices('/').map(|(end, _)| &path[..end]).filter(|_| !path.starts_with('/'));
-        let mount = absolute(self.home(), outer.find(is_new).unwrap_or(path));
-        let is_system = mount.is_empty() || mount == self.home() || SYSTEM.iter().any(|it| is_within(&mount, it));
-        (!is_system && !self.hides_packed_files(&mount)).then_some(mount)
+        let mount = absolute(&self.directory, outer.find(is_new).unwrap_or(path));
+        (!self.is_system(&mount) && !self.hides_program(&mount) && !self.hides_packed_files(&mount)).then_some(mount)
     }
 
-    fn hides_packed_files(&self, mount: &str) -> bool {
+    fn is_system(&self, folder: &str) -> bool {
+        ["", self.home(), &self.directory].contains(&folder) || SYSTEM.iter().any(|it| is_within(folder, it))
+    }
+
+    /// Whether a mount would cover the whole project, the sources of a program, or the output of its build.
+    pub(super) fn hides_program(&self, mount: &str) -> bool {
+        let folder = self.in_project(&format!("{mount}/"));
+        let Some(folder) = folder else { return is_within(self.home(), mount) };
+        if self.support.compiler.is_some() || !self.support.mounts_hide_files {
+            return folder.is_empty() || (mount == self.directory && self.support.compiler.is_none());
+        }
+        let file = self.entry.iter().flat_map(|entry| entry.split(' ')).skip(1).find(|word| !word.starts_with('-'));
+        let has_entry = file.is_some_and(|file| file != folder && is_within(file, &folder));
+        BUILD_OUTPUT.contains(&folder.as_str()) || self.has_sources(&folder) || has_entry
+    }
+
+    pub(super) fn hides_packed_files(&self, mount: &str) -> bool {
         let packed = self.rules.packed.as_deref().filter(|_| self.support.mounts_hide_files).map(regex);
         let Some((packed, folder)) = packed.zip(self.in_project(mount)) else { return false };
-        self.folder.paths.iter().any(|path| is_within(path, &folder) && packed.is_match(path))
+        let is_there = |file: &String| {
+            let path = format!("{}/{file}", self.image().working_directory());
+            let origin = self.image().layout.origin(&path, &self.project.listing);
+            !self.is_stated || matches!(origin, Some(Origin::Project(_)))
+        };
+        self.project.listing.files_at(&folder).any(|file| packed.is_match(file) && is_there(file))
+    }
+
+    /// Whether a mount would cover files that `include` is to name.
+    pub(super) fn hides_wanted_files(&self, mount: &str) -> bool {
+        let Some(folder) = self.in_project(mount).filter(|_| self.support.mounts_hide_files) else { return false };
+        let mut files = self.project.listing.files_at(&folder).peekable();
+        let wanted = if files.peek().is_some() { self.wanted_files() } else { Vec::new() };
+        files.any(|file| wanted.iter().any(|pattern| matches(pattern, file)))
     }
 }
 

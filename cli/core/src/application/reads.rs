@@ -1,6 +1,7 @@
 //! Finds the files that an application reads, and so needs in its image.
 
 use super::Application;
+use super::copies::COMPILED;
 use super::files::{is_hidden, matches};
 use super::paths::{Known, absolute, first_argument};
 use super::rules::Hit;
@@ -8,7 +9,7 @@ use dhow_languages::sources::{is_within, regex};
 use std::collections::BTreeSet;
 
 /// The paths that `dhow init` never includes: hidden files, likely secrets, databases and manifests.
-const PRIVATE: &str = r"(?i)(^|/)(\.|id_[a-z\d]+$|(certs?|keys?|private|secrets?|ssl|tls|k8s[\w.]*)/)|\.(env|jks|key|keystore|p8|p12|pem|pfx|(db|sqlite3?)(-\w+)?)$|(^|[/_.-])(credential|(api|priv|private)?key|(ht)?passw(or)?d|secret|service.?account|token)s?([_-][\w-]*)?(\.(conf|ini|json|toml|txt|ya?ml))?$";
+pub(super) const PRIVATE: &str = r"(?i)(^|/)(\.|id_[a-z\d]+$|(certs?|keys?|private|secrets?|ssl|tls|k8s[\w.]*)/)|\.(env|jks|key|keystore|p8|p12|pem|pfx|(db|sqlite3?)(-\w+)?)$|(^|[/_.-])(credential|(api|priv|private)?key|(ht)?passw(or)?d|secret|service.?account|token)s?([_-][\w-]*)?(\.(conf|ini|json|toml|txt|ya?ml))?$";
 
 /// The folders that tend to get private files later, which a pattern would match too.
 const MIXED: &str = r"(?i)(^|/)(conf\w*|data|db|etc|instance|storage|uploads?|var)$";
@@ -20,8 +21,13 @@ const ASSET: &str = r"\.(css|gohtml|html|js|sql|tmpl|tpl)$";
 const CONFIGURATION: &str = r"(?i)conf|settings|users|\.(cfg|ini|toml|ya?ml)$";
 
 impl Application<'_> {
-    /// The patterns for the project's files that the program reads and does not write.
+    /// The value of `include`: the files that the Dockerfile names, and those that the source reads.
     pub(super) fn wanted_files(&self) -> Vec<String> {
+        self.read_files(self.copied_files())
+    }
+
+    /// Adds the patterns for the project's files that the program reads and does not write.
+    pub(super) fn read_files(&self, mut patterns: Vec<String>) -> Vec<String> {
         let mut read = self.reads();
         if read.contains(&None) {
             read.extend(self.likely_read().into_iter().map(|path| Some(Known { path, is_whole: true })));
@@ -29,12 +35,18 @@ impl Application<'_> {
         let in_project = |known: Known| self.in_project(&known.path);
         let read: BTreeSet<_> = read.into_iter().flatten().filter_map(in_project).collect();
         let written: Vec<_> = self.targets().into_iter().filter_map(|(_, known)| in_project(known)).collect();
-        let [private, mixed] = [PRIVATE, MIXED].map(regex);
-        let mut patterns = self.values(&self.rules.include);
+        let [private, mixed, compiled] = [PRIVATE, MIXED, COMPILED].map(regex);
+        for pattern in self.values(&self.rules.include) {
+            let is_new = |file: &&String| matches(&pattern, file) && !patterns.iter().any(|it| matches(it, file));
+            if self.folder.paths.iter().filter(is_new).any(|file| self.is_in_image(file)) {
+                patterns.push(pattern);
+            }
+        }
         for path in read.iter().filter(|path| !self.has_sources(path)) {
             let mut files = self.files_at(path, &patterns).unwrap_or_default();
             let count = files.len();
-            files.retain(|file| !private.is_match(file) && !written.contains(file));
+            files.retain(|file| !private.is_match(file) && !compiled.is_match(file));
+            files.retain(|file| !written.contains(file) && self.is_in_image(file));
             if count > 0 && files.len() == count && !files.contains(path) && !mixed.is_match(path) {
                 patterns.push(format!("{path}/**/*"));
             } else {
@@ -74,7 +86,7 @@ impl Application<'_> {
 
     /// Resolves a path from the working directory, and makes it relative to the project.
     pub(super) fn in_project(&self, path: &str) -> Option<String> {
-        let full = absolute(self.home(), path);
+        let full = absolute(&self.directory, path);
         is_within(&full, self.home()).then(|| full[self.home().len()..].trim_start_matches('/').to_owned())
     }
 

@@ -1,4 +1,8 @@
+mod dockerfiles;
+
 use super::*;
+use dhow_languages::templates::File;
+use serde_json::json;
 
 type Files<'a> = &'a [(&'a str, &'a str)];
 
@@ -23,11 +27,16 @@ const DJANGO: Files<'_> = &[
     ("shop/settings.py", "import dj_database_url\nENGINE = 'django.db.backends.sqlite3'"),
 ];
 
-/// The first of several files with one path counts.
+/// The first of several files with one path counts. A Dockerfile without `FROM` gets three lines that copy the project.
 fn examine<T>(files: Files<'_>, then: impl FnOnce(Application<'_>) -> T) -> Result<T, Unrecognized> {
     let paths: Vec<String> = files.iter().map(|(path, _)| (*path).to_owned()).collect();
-    let read = |path: &str| files.iter().find(|(name, _)| *name == path).map(|(_, text)| (*text).to_owned());
-    Application::examine(Folder { name: "My Folder", paths: &paths, read: &read }).map(then)
+    let read = |path: &str| {
+        let (_, text) = files.iter().find(|(name, _)| *name == path)?;
+        let is_part = path.contains("Dockerfile") && !text.contains("FROM ");
+        Some([if is_part { "FROM base\nWORKDIR /code\nCOPY . .\n" } else { "" }, text].concat())
+    };
+    let host = Host { ask: &|_| None, outward_links: &["link".to_owned(), "web/link".to_owned()] };
+    Application::examine(Folder { name: "My Folder", paths: &paths, read: &read }, host).map(then)
 }
 
 fn adopt(files: Files<'_>) -> Adoption {
@@ -41,7 +50,7 @@ fn the_name_entry_and_needs_are_found() {
     let package = r#"{"name": "@a/b", "scripts": {"dev": "tsx watch api.ts"}}"#;
     let api = "import {Hono} from 'hono'\nimport pg from 'pg'\nuse(env.DATABASE_URL, env.PORT || 4000)";
     for (files, expected) in [
-        (&[GO_MOD, ("main.go", GO_SERVER), ("Dockerfile", "EXPOSE 80")][..], "shop, Go, net/http, ., 3000 (main.go:3)"),
+        (&[GO_MOD, ("main.go", GO_SERVER)][..], "shop, Go, net/http, ., 3000 (main.go:3)"),
         (
             &[
                 ("Cargo.toml", "name = \"shop\""),
@@ -62,7 +71,7 @@ fn the_name_entry_and_needs_are_found() {
         ),
         (
             &[("Pipfile", ""), FLASK, ("Dockerfile", "expose 99999\rEXPOSE 81")],
-            "my-folder, Python, flask, app:app, 81 (Dockerfile:2)",
+            "my-folder, Python, Dockerfile, flask, app:app, 81 (Dockerfile:5)",
         ),
         (
             &[
@@ -147,7 +156,7 @@ fn asgi_applications_and_python_scripts_run_as_commands() {
             Some("8080"),
         ),
         (
-            &[docker(r#"CMD ["sh", "-c", "setup && uvicorn --factory a:make --loop uvloop; end"]"#), ("a.py", api)],
+            &[docker(r#"CMD ["sh", "-c", "setup && uvicorn --factory a:make --loop uvloop; wait"]"#), ("a.py", api)],
             format!("uvicorn --factory a:make {address}"),
             Some("8080"),
         ),
@@ -248,14 +257,6 @@ fn databases_and_each_created_folder_have_their_own_mount() {
         assert_eq!(container["volumeMounts"], json!(mounts), "{text}");
         assert_eq!(manifests.iter().any(|file| file.path == "k8s/claim.yaml"), expected.is_some(), "{text}");
         assert_eq!(container["workingDir"], json!((language == Go).then_some("/")));
-    }
-}
-
-#[test]
-fn the_port_of_a_go_server_may_be_on_its_own_line() {
-    for server in ["http.Server{Addr: \"localhost:8000\"}", "http.Server{\nAddr: \"localhost:8000\",\n}"] {
-        let facts = adopt(&[GO_MOD, ("main.go", &format!("func main() {{\n{server}"))]).facts;
-        assert!(facts.iter().any(|(label, value)| *label == "port" && value.starts_with("8000")), "{facts:?}");
     }
 }
 

@@ -20,9 +20,11 @@ spec:
       containers:
         - name: {{name}}
           image: {{name}}
-?server           ports:
+          {{arguments}}
+?ports           ports:
 ?server             - name: http
 ?server               containerPort: {{port}}
+            {{container-ports}}
 ?server           readinessProbe:
 ?server             # This shows only that the port is open. Prefer `httpGet` if the application has a route for it.
 ?server             tcpSocket: {port: http}

@@ -13,5 +13,5 @@ spec:
       containers:
         - name: migrate
           image: {{name}}
-          command: {{command}}
+          {{command}}
 {{pod}}

@@ -1,0 +1,155 @@
+//! Assembles the files and the output of `dhow init`.
+
+use super::Application;
+use super::container::for_kubernetes;
+use super::dockerfile::Start;
+use super::paths::absolute;
+use super::report::Report;
+use super::rules::Hit;
+use super::shell::{self, COMPUTED};
+use dhow_languages::recipe::SETTINGS;
+use dhow_languages::templates::File;
+use dhow_languages::templates::existing::{Job, Needs, list, quoted};
+use std::collections::BTreeMap;
+
+/// Signs that an application takes variables from `.env`.
+const ENV_FILES: [&str; 4] = [".env", ".env.example", ".env.sample", ".example.env"];
+
+/// The result of `dhow init`.
+pub struct Adoption {
+    /// The recognized properties, as labels and values.
+    pub facts: Vec<(&'static str, String)>,
+    pub settings: File,
+    pub manifests: Vec<File>,
+    /// The places that must change, or be checked, before the databases outlive a Pod.
+    pub changes: Vec<String>,
+    pub report: Report,
+}
+
+impl Application<'_> {
+    /// Returns `None` without an entry.
+    pub fn adoption(&self) -> Option<Adoption> {
+        let entry = self.entry.as_ref()?;
+        let mut report = Report::default();
+        let (folders, mounts) = self.volumes(&mut report);
+        let paths: Vec<_> = mounts.iter().map(|mount| mount.path.clone()).collect();
+        let paths: Vec<_> = paths.iter().map(String::as_str).collect();
+        let include = self.outside_of(&folders, self.wanted_files());
+        let ports = self.ports();
+        let database = self.first(&self.rules.postgres);
+        let migration = self.migration(entry, &mut report);
+        let mut variables = self.variables(&paths, &mut report);
+        let arguments = self.arguments(&mut variables, &mut report);
+        let job = migration.as_ref().map(|(command, _)| self.job(command, &mut variables, &mut report));
+        self.report_image(&paths, &mut report);
+        self.report_kept_settings(&include, &mut report);
+
+        let unknown = if ports.is_empty() { "none found, so there is no Service" } else { "a program that listens" };
+        let mut facts = vec![("name", self.name.clone()), ("language", self.language.name.to_owned())];
+        facts.extend(Some(("dockerfile", self.image().path.clone())).filter(|(_, path)| !path.is_empty()));
+        facts.push(("server", self.framework.as_deref().unwrap_or(unknown).to_owned()));
+        facts.push(("entry", entry.clone()));
+        facts.extend((!arguments.is_empty()).then(|| ("arguments", list(&arguments))));
+        let directory = Some(self.directory.as_str()).filter(|it| *it != self.home());
+        facts.extend(directory.map(|it| ("directory", it.to_owned())));
+        facts.extend(ports.iter().map(|(port, origin)| ("port", format!("{port} ({origin})"))));
+        facts.extend(include.iter().map(|pattern| ("include", pattern.clone())));
+        let fact = |label, hit: &Hit| (label, format!("{} ({})", hit.value, hit.place));
+        facts.extend(folders.iter().map(|hit| fact("volume", hit)));
+        facts.extend(database.iter().map(|hit| fact("database", hit)));
+        facts
+            .extend(migration.iter().map(|(it, place)| ("migration", format!("{} ({place})", shell::join(&it.words)))));
+        facts.extend(
+            (!variables.is_empty()).then(|| ("variables", Vec::from_iter(variables.keys().cloned()).join(", "))),
+        );
+        let advice = format!(".env is not packed: put those that it needs into the Secret `{}-env`", self.name);
+        facts.extend(ENV_FILES.iter().find_map(|file| self.folder.text(file)).map(|_| ("variables", advice)));
+
+        let needs = Needs {
+            name: &self.name,
+            language: self.language,
+            ports: ports.iter().map(|(port, _)| *port).collect(),
+            arguments,
+            directory,
+            variables,
+            has_sqlite: self.first(&self.rules.sqlite).is_some(),
+            mounts,
+            has_postgres: database.is_some(),
+            migration: job,
+        };
+        let text = self.settings(entry, migration.as_ref().map(|(command, _)| command), &include);
+        let settings = File { path: SETTINGS, text };
+        Some(Adoption { facts, settings, manifests: needs.manifests(), changes: self.database_changes(&paths), report })
+    }
+
+    fn job(&self, command: &Start, variables: &mut BTreeMap<String, String>, report: &mut Report) -> Job {
+        let mut words = command.words.clone();
+        // The Job starts in the program's directory, and its script is named from the top of the project.
+        if let Some(script) = words.get_mut(1).filter(|it| self.directory != self.home() && it.ends_with(".py")) {
+            *script = absolute(self.home(), script);
+        }
+        let mut spell = |word: &String| for_kubernetes(word, variables, report);
+        let own = command.variables.iter().map(|(name, value)| (name.clone(), spell(value))).collect();
+        Job { command: words.iter().map(spell).collect(), variables: own }
+    }
+
+    /// The text of `dhow.toml`.
+    fn settings(&self, entry: &str, migration: Option<&Start>, include: &[String]) -> String {
+        let mut text = format!("name = {}\n", quoted(&self.name));
+        if self.is_plain_server() && include.is_empty() {
+            return text;
+        }
+        text.push_str(&format!("\n[app]\nentry = {}\n", quoted(entry)));
+        let script = migration.filter(|_| self.support.command_prefix.is_some()).and_then(|it| it.words.get(1..2));
+        text.extend(script.map(|script| format!("commands = {}\n", list(script))));
+        text.extend((!include.is_empty()).then(|| format!("include = {}\n", list(include))));
+        text.push_str(&format!("\n[build]\nsources = {}\n", list(&self.build_sources())));
+        let variables = self.build_variables().into_iter().map(|(name, value)| format!("{name} = {}", quoted(&value)));
+        let variables: Vec<_> = variables.collect();
+        text.extend((!variables.is_empty()).then(|| format!("env = {{ {} }}\n", variables.join(", "))));
+        text
+    }
+
+    /// The variables with which the Dockerfile runs a package's `build` script, except for those of its own layout.
+    fn build_variables(&self) -> BTreeMap<String, String> {
+        let is_build = |words: &[String]| {
+            matches!(words[0].as_str(), "npm" | "pnpm" | "yarn") && words.iter().any(|word| word.starts_with("build"))
+        };
+        let run = self.image().runs.iter().find(|run| is_build(&run.words) && self.support.command_prefix.is_some());
+        let is_portable = |(name, value): &(String, String)| {
+            shell::assignment(&format!("{name}=")).is_some()
+                && !super::container::is_of_tools(name)
+                && !value.starts_with('/')
+                && !value.contains([COMPUTED, '\0'])
+        };
+        run.into_iter().flat_map(|run| run.variables.clone()).filter(is_portable).collect()
+    }
+
+    /// Adds the Dockerfile's lines that have no counterpart.
+    fn report_image(&self, volumes: &[&str], report: &mut Report) {
+        let image = self.image();
+        image.omissions.iter().for_each(|omission| report.omit(omission.clone()));
+        if let Some(start) = image.start.as_ref().filter(|_| !self.is_stated) {
+            report.omit_step(
+                start,
+                "The program starts with `entry` instead of this command. Check that they do the same",
+            );
+        }
+        let folder = self.mirrored_folder().map(|folder| absolute(self.home(), &folder));
+        if let Some(folder) = folder.filter(|it| *it != self.directory && self.support.compiler.is_none()) {
+            let reason =
+                format!("The files of the working directory are in `{folder}`, but the program starts above them");
+            report.omit(image.omission(image.directory.1.max(1), reason));
+        }
+        self.report_copies(volumes, report);
+    }
+
+    /// `dhow init` changes no file, so the user must add what an existing `dhow.toml` lacks.
+    fn report_kept_settings(&self, include: &[String], report: &mut Report) {
+        let is_missing = |pattern: &&String| !self.include.iter().any(|own| super::files::matches(own, pattern));
+        let missing: Vec<_> = include.iter().filter(is_missing).cloned().collect();
+        if self.is_adopted && !missing.is_empty() {
+            report.ask(format!("Does the program read {}? `include` in your {SETTINGS} lacks that", list(&missing)));
+        }
+    }
+}
