@@ -2,7 +2,7 @@
 
 const skeleton = "wasm-rquickjs/skeleton";
 
-/** @type {import("../make/sources.mjs").Edit[]} */
+/** @type {import("../make/edit.mjs").Edit[]} */
 export default [
   {
     reason:
@@ -22,12 +22,12 @@ export default [
     file: `${skeleton}/src/builtin/mod.rs`,
     replace: [
       [
-        /let builtin_loader = rquickjs[\s\S]*?^}/m,
-        "(native_loader, Default::default(), Default::default()) }",
+        /let builtin_loader = rquickjs[\s\S]*?(?=^})/m,
+        "(native_loader, Default::default(), Default::default())",
       ],
       [
-        /(?<=fn wire_builtins.*\n)[\s\S]*?^}/m,
-        `"import '__wasm_rquickjs_builtin/globals';".into() }`,
+        /(?<=fn wire_builtins.*\n)[\s\S]*?(?=^})/m,
+        `"import '__wasm_rquickjs_builtin/globals';".into()`,
       ],
     ],
   },
@@ -38,10 +38,12 @@ export default [
     replace: [[/import \{ random_bytes as [\s\S]*?(?="#)/, ""]],
   },
   {
-    reason: "Cargo must compile the engine again after an edit.",
+    reason:
+      "The engine includes the files in `engine`, and Cargo must compile it again after a change.",
     file: "rquickjs-sys/build.rs",
     replace: [
       ["fn main() {", '$& println!("cargo:rerun-if-changed=quickjs");'],
+      ["builder.file(out_dir.join(src));", "builder.include(src_dir); $&"],
     ],
   },
 ];

@@ -1,9 +1,11 @@
 // Edits of `net` and `http`. Most undo a difference between Deno's port and Node.js.
 
+import { hooks } from "../make/edit.mjs";
+
 const port = "deno_node/polyfills";
 const server = `${port}/_http_server.js`;
 
-/** @type {import("../make/sources.mjs").Edit[]} */
+/** @type {import("../make/edit.mjs").Edit[]} */
 export default [
   {
     reason:
@@ -21,8 +23,9 @@ export default [
     test: "http-input.js",
     file: server,
     replace: [
+      hooks("http"),
       ["resetSocketTimeout(server, socket, state);", ""],
-      ["entry && entry.req === req", "$& && req.complete"],
+      ["entry && entry.req === req", "dhow.isOver(entry, req)"],
       [
         "onRequestTimeout(socket);",
         "this[kConnectionsKey].popActive(socket); $&",
@@ -36,8 +39,8 @@ export default [
     file: server,
     replace: [
       [
-        'case "HPE_HEADER_OVERFLOW":',
-        'case "HPE_CHUNK_EXTENSIONS_OVERFLOW": response = badRequestResponse.replace(/400.*/, "413 Payload Too Large"); break; $&',
+        "response = badRequestResponse;",
+        "response = dhow.refusalOf(e, badRequestResponse);",
       ],
     ],
   },
@@ -45,7 +48,10 @@ export default [
     reason: "A body that the program did not read blocked its connection.",
     test: "http-input.js",
     file: `${port}/_http_common.js`,
-    replace: [["stream._consuming = true;", ""]],
+    replace: [
+      hooks("http"),
+      ["stream._consuming = true;", "dhow.noteConsumer(stream);"],
+    ],
   },
   {
     reason:
@@ -75,25 +81,28 @@ export default [
     file: server,
     replace: [
       ["state, !req.upgrade)", "state, false)"],
-      ["if (!server.listening)", "if (false)"],
-      ["if (keepAliveTimeout)", "if (keepAliveTimeout && socket.setTimeout)"],
+      [/if \(!server\.listening\) \{\s+socket\.destroy\(\);\s+\} else /, ""],
+      [
+        /(?<=if \()keepAliveTimeout(?=\))/,
+        "dhow.canTimeOut(socket, keepAliveTimeout)",
+      ],
       [
         "keepAliveTimeout + 1000",
         "keepAliveTimeout + server.keepAliveTimeoutBuffer",
       ],
       [
         "this.highWaterMark = highWaterMark;",
-        "$& this.keepAliveTimeoutBuffer = options.keepAliveTimeoutBuffer ?? 1000;",
+        "$& dhow.storeOptions(this, options);",
       ],
       [
-        "if (!socket._httpMessage && socket._httpMessageDetached)",
-        "const active = connections._active.get(socket); if ((!active || active.req?.complete) && socket._httpMessage?.finished !== false)",
+        "!socket._httpMessage && socket._httpMessageDetached",
+        "dhow.isIdle(socket, connections._active.get(socket))",
       ],
     ],
   },
   {
     reason:
-      "A response follows Node's rules for its status and for `Expect`, and closes once.",
+      "A response follows Node's rules for its status and for `Expect`, and closes once. Its socket refuses an encoding.",
     test: "http.js",
     file: server,
     replace: [
@@ -103,36 +112,51 @@ export default [
         /ERR_INVALID_ARG_TYPE\(\s*"statusCode"[^)]*/,
         "ERR_HTTP_INVALID_STATUS_CODE(given",
       ],
-      ["statusCode === 204", "statusCode < 200 || $&"],
       [
-        "this._storeHeader(statusLine",
-        "if (this._expect_continue && !this._sent100) this.shouldKeepAlive = false; $&",
+        "statusCode === 204 || statusCode === 304",
+        "dhow.forbidsBody(statusCode)",
       ],
+      ["this._storeHeader(statusLine", "dhow.closeUnlessContinued(this); $&"],
       [
         "ServerResponse.prototype.writeHead =",
         "ServerResponse.prototype.writeHeader = $&",
       ],
-      ["function emitCloseNT(self) {", "$& if (self._closed) return;"],
+      ["function emitCloseNT(self) {", "$& return dhow.emitClose(self);"],
+      [
+        'socket.on("drain", state.onDrain);',
+        "$& socket.setEncoding = dhow.refuseEncoding;",
+      ],
     ],
   },
   {
     reason:
-      "An outgoing message lacked `closed`, `errored`, `uniqueHeaders` and numbers in `appendHeader`.",
+      "An outgoing message lacked `closed`, `errored`, `uniqueHeaders` and numbers in `appendHeader`. It encoded `Content-Disposition` twice.",
     test: "http.js",
     file: `${port}/_http_outgoing.ts`,
     replace: [
-      [
-        "writableFinished: {",
-        "closed: { get() { return this._closed; } }, errored: { get() { return this._errored ?? null; } }, $&",
-      ],
+      hooks("http"),
+      ["writableFinished: {", "...dhow.OUTGOING_STATE, $&"],
       ["this.destroyed = true;", "$& this._errored = error;"],
       [
-        "if (isCookieField(field)",
-        "$& && value.length > 1 || this[kUniqueHeaders]?.has(field.toLowerCase())",
+        /(?<=if \()isCookieField\(field\)/,
+        "dhow.isJoined(field, value, this[kUniqueHeaders])",
+      ],
+      [
+        /value: function _storeHeaderEntry\([^{]*\{/,
+        "$& value = dhow.headerValue(this, field, value);",
       ],
       [/StringPrototypeToString\(/g, "("],
       [/^ {2}ERR_STREAM_CANNOT_PIPE,/m, "$& ERR_STREAM_ALREADY_FINISHED,"],
       ['Error("end already called")', 'ERR_STREAM_ALREADY_FINISHED("end")'],
+    ],
+  },
+  {
+    reason: "`writeEarlyHints` sent malformed links.",
+    test: "http.js",
+    file: `${port}/internal/validators.mjs`,
+    replace: [
+      hooks("http"),
+      ["RegExpPrototypeTest(linkValueRegExp, ", "dhow.isLink("],
     ],
   },
   {
@@ -148,25 +172,23 @@ export default [
     test: "net.js",
     file: `${port}/net.ts`,
     replace: [
+      hooks("net"),
       [
-        /(prototype\.(?:pause|resume) = [^{]*\{\s*if \()/g,
-        "$1 this[kBuffer] &&",
+        /(prototype\.(?:pause|resume) = [^{]*\{\s*if \()!this\.connecting/g,
+        "$1dhow.controlsReads(this, this[kBuffer])",
       ],
       [
         "this.noDelay = Boolean(options?.noDelay);",
-        '$& for (const key of ["keepAlive", "keepAliveInitialDelay", "highWaterMark"]) this[key] = options?.[key];',
+        "$& dhow.storeOptions(this, options);",
       ],
       [
         "pauseOnCreate: this.pauseOnConnect,",
         "$& highWaterMark: this.highWaterMark,",
       ],
+      ["socket._server = this;", "$& dhow.applyKeepAlive(this, socket);"],
       [
-        "socket._server = this;",
-        "$& if (this.keepAlive) socket.setKeepAlive(true, this.keepAliveInitialDelay);",
-      ],
-      [
-        /self\.maxConnections && (.*\{)/,
-        'self.maxConnections != null && $1 self.emit("drop", clientHandle.addresses());',
+        "self.maxConnections && self._connections >= self.maxConnections",
+        "dhow.drops(self, clientHandle)",
       ],
       [
         /core\.createSystemTimer\([^}]*\}[^)]*\)/,
@@ -180,12 +202,16 @@ export default [
     test: "net.js",
     file: "wasm-rquickjs/skeleton/src/builtin/net.js",
     replace: [
+      hooks("net"),
       [
         "this.port = options.port || 0;",
-        "$& if ('ipv' + isIP(this.address) !== this.family.toLowerCase()) throw makeError('ERR_INVALID_ADDRESS', 'Invalid socket address');",
+        "$& dhow.checkAddress(this, isIP(this.address));",
       ],
-      ["options.address || ", "$& options.family === 'ipv6' && '::' || "],
-      [/^import Duplex[\s\S]*net_native';/, ""],
+      [
+        /(?<=options\.address \|\| )'127\.0\.0\.1'/,
+        "dhow.defaultAddress(options.family)",
+      ],
+      [/import Duplex[\s\S]*net_native';/, ""],
       [/\/\/ --- Socket \([\s\S]*(?=\/\/ --- BlockList)/, ""],
       [/\/\/ --- Factory[\s\S]*/, "export { BlockList, SocketAddress };"],
     ],

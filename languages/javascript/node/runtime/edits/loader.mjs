@@ -1,8 +1,10 @@
 // The loaders of CommonJS and ES modules.
 
+import { hooks } from "../make/edit.mjs";
+
 const source = "wasm-rquickjs/skeleton/src";
 
-/** @type {import("../make/sources.mjs").Edit[]} */
+/** @type {import("../make/edit.mjs").Edit[]} */
 export default [
   {
     reason:
@@ -22,9 +24,7 @@ export default [
       [/(?<=let has_top_level_await = ).*(?=\s+let injected)/, "false;"],
       [
         /\(source_looks_like_esm\(&source\)\s+\|\| has_cjs_wrapper_lexical_redeclaration\(&source\)\)/,
-        `ctx.globals().get::<_, Function>("Function")?
-          .call::<_, Value>(("exports, require, module, __filename, __dirname", if source.starts_with("#!") { format!("//{source}") } else { source.clone() }))
-          .map_err(|_| ctx.catch()).is_err()`,
+        "!crate::hooks::is_commonjs(&ctx, &source)",
       ],
     ],
   },
@@ -34,11 +34,11 @@ export default [
     test: "loader.mjs",
     file: `${source}/internal/module_loading.rs`,
     replace: [
-      [/if is_statement_boundary\(source, after_(object|call)\)/g, "if true"],
-      ['if target != "exports" {', "if target.is_empty() {"],
+      [/(?<=if )is_statement_boundary\(source, after_(object|call)\)/g, "true"],
+      [/(?<=if )target != "exports"(?= \{)/, "target.is_empty()"],
       [
         "parse_direct_exports_reexport_assignment(source, body_start, binding, key)",
-        "$&.or_else(|| parse_define_property_reexport(source, body_start, binding, key))",
+        "$&.or(parse_define_property_reexport(source, body_start, binding, key))",
       ],
     ],
   },
@@ -92,24 +92,22 @@ export default [
     test: "loader.mjs",
     file: `${source}/builtin/module.js`,
     replace: [
+      hooks("loader"),
       [": require(filename);", ": Module._load(filename, undefined, false);"],
       ["= markRequireEsmGraph(esmIdentity)", "= []"],
       [
-        "const isMainModule = isMainModuleOverride ||",
-        "const known = currentModuleCache()[resolvedFilename]; $& !known &&",
+        /(?<=isMainModuleOverride \|\| )isMainEntryFilename\(/,
+        "dhow.isEntry(currentModuleCache(), isMainEntryFilename, ",
       ],
       [
         "const filename = toCjsCanonicalFilename(resolvedFilename, isMainModule)",
-        "const filename = known ? resolvedFilename : toCjsCanonicalFilename(resolvedFilename, isMainModule)",
+        "const filename = dhow.canonical(currentModuleCache(), toCjsCanonicalFilename, resolvedFilename, isMainModule)",
       ],
       [
         "source = stripV8OptimizationIntrinsics(source);",
         String.raw`source = source.replaceAll('\0', '\\x00');`,
       ],
-      [
-        "const strippedImportAttributes =",
-        "$& !source.includes('import(') && !source.includes('import (') ? { source } :",
-      ],
+      [/(const strippedImportAttributes = )([\w.]+)\(/, "$1dhow.prepare($2, "],
     ],
   },
   {
@@ -120,39 +118,26 @@ export default [
     replace: [
       [
         "// node:-prefixed requires always",
-        "if (Module._resolveFilename !== moduleResolveFilename) id = Module._resolveFilename(id, parentModule, isMain); $&",
+        "id = dhow.redirect(Module, moduleResolveFilename, id, parentModule, isMain); $&",
       ],
       [/parentLookupPaths,(?=\s+preparedTypeScriptGraph,\s+\} = context)/, ""],
       [
         "// Relative or absolute file paths",
-        "const parentLookupPaths = id[0] === '.' ? null : parentModule?.paths?.concat(globalPaths);",
+        "const parentLookupPaths = dhow.lookupPaths(id, parentModule, globalPaths);",
       ],
       [
-        /(?<=function resolve\(id, options\) \{\s+return )/,
-        "parentModule?.filename ? Module._resolveFilename(id, parentModule, false, options) : ",
+        /(?<=function resolve\(id, options\) \{\s+return )resolveForRequire\(/,
+        "dhow.resolve(Module, parentModule, resolveForRequire, ",
       ],
       [
         "_defaultJs(mod, filename) {",
-        `$&
-        if (filename.endsWith('.mjs') || (filename.endsWith('.js') && getPackageScopeInfo(filename)?.packageType === 'module'))
-          mod.exports = requireEsmWithCacheGuard(mod, filename);
-        else mod._compile(fsModule.readFileSync(filename, 'utf8'), filename);`,
+        "$& dhow.loadScript(mod, filename, getPackageScopeInfo, requireEsmWithCacheGuard);",
       ],
-      [
-        "_defaultJson(mod, filename) {",
-        "$& mod.exports = JSON.parse(fsModule.readFileSync(filename, 'utf8'));",
-      ],
-      [
-        /$/,
-        `Module.prototype.load = function (filename) {
-        Object.assign(this, { filename, paths: _nodeModulePaths(pathModule.dirname(filename)) });
-        requireExtensions[findLongestRegisteredExtension(filename)](this, filename);
-        this.loaded = true;
-      };`,
-      ],
+      ["_defaultJson(mod, filename) {", "$& dhow.loadJson(mod, filename);"],
+      [/$/, "dhow.addLoad(Module, findLongestRegisteredExtension);"],
       [
         "const dir = pathModule.dirname(filepath);",
-        "if (filepath.endsWith('/')) filepath += 'noop.js'; $&",
+        "filepath = dhow.asFile(filepath); $&",
       ],
       [
         /throw err;(?=\s+\}\s+function decorateRequire)/,
@@ -170,17 +155,8 @@ export default [
     test: "loader.mjs",
     file: `${source}/builtin/path.js`,
     replace: [
-      [
-        /^function normalizeString.*/m,
-        `$& if (separator === '/') {
-      const names = [];
-      for (const name of path.split('/'))
-        if (name !== '..') { if (name !== '' && name !== '.') names.push(name); }
-        else if (names.length > 0 && names.at(-1) !== '..') names.pop();
-        else if (allowAboveRoot) names.push(name);
-      return names.join('/');
-    }`,
-      ],
+      hooks("path"),
+      [/$/, ";normalizeString = dhow.splittingAtSlashes(normalizeString);"],
     ],
   },
   {
@@ -196,19 +172,7 @@ export default [
   },
   {
     reason:
-      "The package undici ends the program when it is only loaded without `WebAssembly`, as cheerio does. It must fail when it connects.",
-    test: "refusals.dhow.js",
-    file: `${source}/builtin/module.js`,
-    replace: [
-      [
-        "// Strip shebang",
-        "if (filename.includes('/undici/')) source = source.replace('llhttpPromise.catch()', 'llhttpPromise.catch(() => {})');",
-      ],
-    ],
-  },
-  {
-    reason:
-      "A missing import must name its importer, and a comment may be in another encoding than UTF-8.",
+      "A missing import must name its importer, and a comment may be in another encoding than UTF-8. An imported bcryptjs gets the native hash function too.",
     test: "loader.mjs",
     file: `${source}/internal/module_loading.rs`,
     replace: [
@@ -217,8 +181,8 @@ export default [
         "$1 imported from {_base}",
       ],
       [
-        /(fn read_module_source_or_throw.*?)(Err\(_\) => \{)/s,
-        "$1 $2 if let Ok(bytes) = std::fs::read(source_path) { return Ok(String::from_utf8_lossy(&bytes).into()); }",
+        /std::fs::read_to_string\(source_path\)(?= \{)/,
+        "crate::hooks::read_module(ctx, source_path)",
       ],
     ],
   },
@@ -231,11 +195,11 @@ export default [
     replace: [
       [
         /state\.depth > 0(?=\s+&& state\.cache_enabled)/g,
-        '($& || normalized.contains("/node_modules/"))',
+        "crate::hooks::may_cache($&, &normalized)",
       ],
       [
         /state\.depth == 0(?= \|\| !state\.cache_enabled)/,
-        '($& && !normalized.contains("/node_modules/"))',
+        "!crate::hooks::may_cache(state.depth > 0, &normalized)",
       ],
     ],
   },

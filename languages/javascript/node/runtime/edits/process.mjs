@@ -1,9 +1,11 @@
 // Edits that connect upstream's modules to `lib/process`.
 
+import { hooks } from "../make/edit.mjs";
+
 const builtin = "wasm-rquickjs/skeleton/src/builtin";
 const ours = "__wasm_rquickjs_builtin/dhow/process";
 
-/** @type {import("../make/sources.mjs").Edit[]} */
+/** @type {import("../make/edit.mjs").Edit[]} */
 export default [
   {
     reason: "Upstream's timers are separate tasks, which run in any order.",
@@ -17,23 +19,21 @@ export default [
     test: "process.js",
     file: `${builtin}/process.js`,
     replace: [
+      hooks("process"),
       [
         /^const __nextTickQueue.*?(?=^let _umask)/ms,
-        `import { nextTick as queueTick } from "${ours}/ticks";
-         import { policy, uncaught, unhandled } from "${ours}/exit";
-         process.nextTick = queueTick;
-         globalThis.__wasm_rquickjs_handleUncaughtError = uncaught;`,
+        "process.nextTick = dhow.nextTick; globalThis.__wasm_rquickjs_handleUncaughtError = dhow.uncaught;",
       ],
-      [/(let )?_uncaughtExceptionCallback/g, "policy.capture"],
+      [/(let )?_uncaughtExceptionCallback/g, "dhow.policy.capture"],
       [
         /if \(process.listenerCount\('unhandledRejection'\).*?(?=\} catch)/s,
-        "unhandled(entry.reason, promise);",
+        "dhow.unhandled(entry.reason, promise);",
       ],
     ],
   },
   {
     reason:
-      "`process` must have the version whose modules it has, its named exports and `--disable-warning`.",
+      "`process` must have the version whose modules it has, its named exports and `--disable-warning`. `TZ` selects the local time zone, also when the program sets it.",
     test: "process.js",
     file: `${builtin}/process.js`,
     replace: [
@@ -44,9 +44,14 @@ export default [
       ],
       ["process._kill(pid, sigNum);", "$& return true;"],
       [
-        "|| _defaultWarningOutputDisabled()",
-        "$& || [obj.name, obj.code].some((it) => _hasExecArgvFlag('--disable-warning=' + it))",
+        /(?<=\|\| )_defaultWarningOutputDisabled\(\)/,
+        "dhow.isSilenced(obj, $&, _hasExecArgvFlag)",
       ],
+      [
+        "target[key] = String(value);",
+        "dhow.noteVariable(key, String(value)); $&",
+      ],
+      ["delete target[key];", "dhow.noteVariable(key); $&"],
     ],
   },
   {
@@ -57,7 +62,7 @@ export default [
     replace: [
       [
         /^function requireEsmWithCacheGuard.*/m,
-        "$& if (mod.id === '.') throw { esmEntry: fileUrlForPath(resolvedFilename) };",
+        "$& dhow.divertEntry(mod, resolvedFilename, fileUrlForPath);",
       ],
     ],
   },
@@ -76,7 +81,7 @@ export default [
     reason: "There are no async hooks to notify.",
     test: "context.mjs",
     file: `${builtin}/worker_threads.js`,
-    replace: [[/import \{ _emitInit .*/, "const _emitInit = () => {};"]],
+    replace: [[/import \{ _emitInit .*|_emitInit\(.*/g, ""]],
   },
   {
     reason:
@@ -86,9 +91,9 @@ export default [
     replace: [
       [
         "= captureCallSites(targetObject, constructorOpt",
-        "$& ?? captureStackTrace",
+        "= captureCallSites(targetObject, boundary(constructorOpt, captureStackTrace)",
       ],
-      [/^/, `import { CallSite } from "${ours}/frames";`],
+      [/^/, `import { boundary, CallSite } from "${ours}/frames";`],
       [/return (_makeCallSite\([^)]*\))/, "return new CallSite($1)"],
       ["function _dispatchPrepareStackTrace", "export $&"],
     ],

@@ -1,6 +1,6 @@
 // Edits for `tls` and `https`.
 
-/** @type {import("../make/sources.mjs").Edit[]} */
+/** @type {import("../make/edit.mjs").Edit[]} */
 export default [
   {
     reason: "Only Deno's `http` has this second name for its server.",

@@ -1,8 +1,10 @@
 // `URL` and the module `url`.
 
+import { hooks } from "../make/edit.mjs";
+
 const builtin = "wasm-rquickjs/skeleton/src/builtin";
 
-/** @type {import("../make/sources.mjs").Edit[]} */
+/** @type {import("../make/edit.mjs").Edit[]} */
 export default [
   {
     reason:
@@ -23,14 +25,8 @@ export default [
         "$& let _ = url::quirks::$1(&mut self.url, &value.0); return;",
       ],
       [
-        "match super::parse_url(url, base) {",
-        `match super::parse_url(url.clone(), base) {
-          Err(_) => {
-            let error: rquickjs::Object = ctx.globals().get::<_, rquickjs::Function>("TypeError")?.call(("Invalid URL",))?;
-            error.set("code", "ERR_INVALID_URL")?;
-            error.set("input", url)?;
-            Err(ctx.throw(error.into_value()))
-          }`,
+        /(match super::parse_url\(url)(, base\) \{\s+Ok.*\s+Err\(err\) => Err\()ctx\.throw\([\s\S]*?\.into\(\),\s+\)/,
+        "$1.clone()$2crate::hooks::invalid_url(&ctx, url)",
       ],
     ],
   },
@@ -40,17 +36,17 @@ export default [
     test: "modules.js",
     file: `${builtin}/url.js`,
     replace: [
+      hooks("url"),
       [
         "return decodeURIComponent(match);",
-        "return Buffer.from(match.replaceAll('%', ''), 'hex').toString();",
+        "return dhow.decode(...arguments);",
       ],
       ["|%20|%00/g", "|%20/g"],
       [
-        "if (url && !value[__URLSearchParamsUpdating__]) {",
-        `if (url && !value[__URLSearchParamsUpdating__] && value._search !== url.search) {
-        Object.defineProperty(value, '_search', { value: url.search, configurable: true });`,
+        /(?<=!value\[__URLSearchParamsUpdating__\]\) \{\s+value\[__URLSearchParams__\] = )parseToPairs\(/,
+        "dhow.pairsOf(value, value[__URLSearchParams__], parseToPairs, ",
       ],
-      ["const query = params.toString();", "$& delete params._search;"],
+      ["const query = params.toString();", "$& dhow.forgetQuery(params);"],
       [
         /$/,
         "Object.defineProperty(URLSearchParams, 'name', { value: 'URLSearchParams' });",
@@ -64,18 +60,15 @@ export default [
     test: "modules.js",
     file: "deno_node/polyfills/url.ts",
     replace: [
+      hooks("url"),
       ["domainToASCII: idnaToASCII", "domainToASCIILegacy: idnaToASCII"],
-      [
-        "public urlParse(",
-        "parse(...args) { return this.urlParse(...args); } $&",
-      ],
       [/const isValid = [^;]*/, "const isValid = code !== 0x3a"],
       ["isWs = code === CHAR_SPACE", "isWs = code <= CHAR_SPACE"],
-      ["!slashesDenoteHost && !hasHash", "$& && !/^[^?]*@/.test(rest)"],
       [
-        "let hostEnd = -1;",
-        String.raw`$& rest = rest.replace(/^[^#/?]*/, (it) => it.replace(/[\t\n\r]/g, ""));`,
+        /(?<=!slashesDenoteHost && )!hasHash/,
+        "dhow.mayBePlainPath(rest, hasHash)",
       ],
+      ["let hostEnd = -1;", "$& rest = dhow.withoutBreaksInHost(rest);"],
     ],
   },
   {
@@ -84,10 +77,7 @@ export default [
     test: "modules.js",
     file: `${builtin}/url.js`,
     replace: [
-      [
-        "path = '/' + path;",
-        "path = process.getBuiltinModule('node:path').resolve(path) + (path.endsWith('/') ? '/' : '');",
-      ],
+      ["path = '/' + path;", "path = dhow.absolute(path);"],
       [
         /function urlToHttpOptions\(url\) \{\s+const options = \{/,
         "$& ...url,",
@@ -100,10 +90,7 @@ export default [
         /arguments\.length > 1(?=\) \{\s+return _origCanParse)/,
         "base !== undefined",
       ],
-      [
-        /$/,
-        "URL.parse = (url, base) => (URL.canParse(url, base) ? new URL(url, base) : null);",
-      ],
+      [/$/, "URL.parse = dhow.parse;"],
     ],
   },
 ];

@@ -20,6 +20,7 @@ type Failure = {
 const EFBIG = 22;
 const EISDIR = 31;
 const ENOENT = 44;
+const EPERM = 63;
 const [O_DSYNC, O_SYNC, W_OK] = [0o10000, 0o4010000, 2];
 const [DIRECTORY, FILE, LINK] = [0o40000, 0o100000, 0o120000];
 
@@ -66,7 +67,7 @@ function failure(
   return { code, errno: -number, message, syscall, path, dest };
 }
 
-function text(path: Path): string {
+export function text(path: Path): string {
   if (typeof path === "string") return path.toWellFormed();
   return path instanceof Uint8Array
     ? Buffer.from(path).toString()
@@ -244,19 +245,17 @@ function remove(
   return byPath(upstream.fs_rm, "rm")(path, !!recursive, !!force);
 }
 
-function encodeNames(
-  names: string[],
-  encoding?: BufferEncoding | "buffer",
-): (Buffer | string)[] {
-  if (typeof encoding !== "string" || encoding === "utf8") return names;
-  const all = names.map((name) => Buffer.from(name));
-  return encoding === "buffer"
-    ? all
-    : all.map((name) => name.toString(encoding));
+/** All files belong to the user and group 0. The ID -1, which may come unsigned, asks for no change. */
+function refuseOwner(
+  ids: number[],
+  syscall: string,
+  path?: string,
+): Failure | undefined {
+  if (ids.some((id) => id !== 0 && (id | 0) !== -1))
+    return failure(-EPERM, syscall, path);
 }
 
 export default {
-  encodeNames,
   fs_open: open,
   fs_close: close,
   fs_read: read,
@@ -293,12 +292,15 @@ export default {
     (mode & W_OK
       ? failure(system.check_writable(path), "access", path)
       : undefined),
-  // Only the container can reach its files, so these have no effect.
+  // Only the container can reach its files, so modes have no effect.
   fs_chmod: (path: Path) => stat(path, "chmod").error,
-  fs_chown: (path: Path) => stat(path, "chown").error,
-  fs_lchown: (path: Path) => stat(path, "lstat").error,
   fs_fchmod: (fd: number) => failure(system.fstat(fd)[0], "fchmod"),
-  fs_fchown: (fd: number) => failure(system.fstat(fd)[0], "fchown"),
+  fs_chown: (path: Path, ...ids: number[]) =>
+    stat(path, "chown").error ?? refuseOwner(ids, "chown", text(path)),
+  fs_lchown: (path: Path, ...ids: number[]) =>
+    stat(path, "lstat").error ?? refuseOwner(ids, "lchown", text(path)),
+  fs_fchown: (fd: number, ...ids: number[]) =>
+    failure(system.fstat(fd)[0], "fchown") ?? refuseOwner(ids, "fchown"),
   fs_copy_file: copy,
   fs_rm: remove,
   fs_link: byPath(upstream.fs_link, "link", 2),

@@ -10,6 +10,7 @@ const LAZY = {
   "intl/index": ["Intl"],
   "node:perf_hooks": ["PerformanceEntry", "PerformanceObserver"],
   "node:worker_threads": ["MessageChannel", "MessagePort"],
+  "web/clone": ["structuredClone"],
   "web/compression": ["CompressionStream", "DecompressionStream"],
   "web/fetch": [
     "FormData",

@@ -152,3 +152,6 @@ function deliver(observer: PerformanceObserver): void {
   };
   if (entries.length > 0) observer.callback(list, observer);
 }
+
+/** `fetch` calls it. Observers get only marks and measures. */
+export function markResourceTiming(): void {}

@@ -50,9 +50,7 @@ export function collect(sources, esbuild) {
         /(?<=\b(?:from |import[ (])")(\.\.?\/.+?)\.js(?=")/g,
         (_, to) => path.posix.join(name, "..", to),
       );
-    // `lib/node/NAME.ts` takes the place of `node:NAME`.
-    if (file.startsWith("node/"))
-      modules.set(`node:${file.slice(5, -3)}`, { source, exports: source });
+    if (file.startsWith("node/")) replace(modules, file.slice(5, -3), source);
     else modules.set(name, { source });
   }
   modules.set(`${PRIVATE}/undici`, { source: undici(sources, esbuild) });
@@ -60,14 +58,32 @@ export function collect(sources, esbuild) {
   const library = new Map();
   for (const [name, { source, exports }] of modules) {
     const inner = `${PRIVATE}/sync-implementation/${name}`;
+    const names = new Set(exports?.flatMap((it) => exportsOf(it, esbuild)));
     if (exports)
-      library
-        .set(inner, source)
-        .set(name, facade(name, inner, exportsOf(exports, esbuild)));
+      library.set(inner, source).set(name, facade(name, inner, [...names]));
     // The resolver gives a public module's bare name its prefix.
     else if (!modules.has(`node:${name}`)) library.set(name, source);
   }
   return library;
+}
+
+/**
+ * Puts `lib/node/NAME.ts` in the place of `node:NAME`. If it exports all of upstream's module, that one stays as a
+ * private module.
+ * @param {ReturnType<typeof upstream.modules>} modules
+ * @param {string} name
+ * @param {string} source
+ */
+function replace(modules, name, source) {
+  const hidden = `${PRIVATE}/upstream/${name}`;
+  const original = modules.get(`node:${name}`);
+  const extendsOriginal = source.includes(`export * from "${hidden}"`);
+  const exports = [source];
+  if (original?.exports && extendsOriginal) {
+    modules.set(hidden, { source: original.source });
+    exports.push(...original.exports);
+  }
+  modules.set(`node:${name}`, { source, exports });
 }
 
 /**

@@ -40,6 +40,7 @@ export function prepare(sources, work) {
     files.set(
       file
         .replace(/\.in$/, "")
+        .replace(/^engine\//, "crates/rquickjs-sys/quickjs/dhow/")
         .replace(/^skeleton\//, "crates/wasm-rquickjs/skeleton/src/"),
       fs.readFileSync(path.join(HERE, file)),
     );

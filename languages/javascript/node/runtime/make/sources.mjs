@@ -4,15 +4,8 @@ import { createHash } from "node:crypto";
 import fs from "node:fs";
 import os from "node:os";
 import path from "node:path";
+import { apply, check } from "./edit.mjs";
 import { below, HERE, run } from "./system.mjs";
-
-/**
- * @typedef {object} Edit
- * @property {string} reason
- * @property {string} [test] The case in `tests/node/cases` that fails without it.
- * @property {string} file The crate's name, and the path in it.
- * @property {[string | RegExp, string][]} replace Each pattern must match once, or at least once with the flag `g`.
- */
 
 /** The version and the SHA-256 digest of each. `Cargo.lock.in` pins all other crates. */
 export const CRATES = {
@@ -31,7 +24,7 @@ export const CRATES = {
 };
 
 export class Sources {
-  /** @type {Edit[]} */
+  /** @type {import("./edit.mjs").Edit[]} */
   edits = [];
 
   /** @param {string} folder */
@@ -49,6 +42,7 @@ export class Sources {
       unpack(name, version, digest, sources.folder);
     for (const file of below(path.join(HERE, "edits")))
       sources.edits.push(...(await import(`../edits/${file}`)).default);
+    sources.edits.forEach(check);
     // An edit of a misspelled file would otherwise do nothing.
     for (const { file } of sources.edits)
       fs.accessSync(path.join(sources.folder, file));
@@ -72,27 +66,6 @@ export class Sources {
       .filter((edit) => edit.file === file)
       .reduce(apply, String(this.original(file)));
   }
-}
-
-/**
- * @param {string} text
- * @param {Edit} edit
- * @returns {string}
- */
-export function apply(text, { file, reason, replace }) {
-  return replace.reduce((text, [old, replacement]) => {
-    const count =
-      typeof old === "string"
-        ? text.split(old).length - 1
-        : old.global
-          ? Number(text.search(old) >= 0)
-          : [...text.matchAll(new RegExp(old, `${old.flags}g`))].length;
-    if (count !== 1)
-      throw new Error(
-        `an edit of ${file} matches ${count} times: ${old}\nnote: ${reason}`,
-      );
-    return text.replace(old, replacement);
-  }, text);
 }
 
 /**

@@ -8,9 +8,9 @@ const DISABLED = ["http", "node_http", "sqlite", "zlib"];
 /** @typedef {import("./sources.mjs").Sources} Sources */
 
 /**
- * Returns the source of each module. `exports` is a source with a public module's exports.
+ * Returns the source of each module. `exports` has the sources with a public module's exports.
  * @param {Sources} sources
- * @returns {Map<string, { source: string, exports?: string }>}
+ * @returns {Map<string, { source: string, exports?: string[] }>}
  */
 export function modules(sources) {
   const table = new Map();
@@ -26,7 +26,9 @@ export function modules(sources) {
     )
       table.set(name, {
         source: constant(sources, `builtin::${source}`),
-        exports: isPublic && constant(sources, `builtin::${exports ?? source}`),
+        exports: isPublic && [
+          constant(sources, `builtin::${exports ?? source}`),
+        ],
       });
   for (const [, name, file] of sources
     .edited(`${SOURCE}/builtin/internal/mod.rs`)
@@ -51,7 +53,7 @@ export function globals(sources) {
     ...parts
       .filter(
         (name) =>
-          !/^(base64|http|intl|module|web_crypto|websocket|worker_threads)::/.test(
+          !/^(base64|http|intl|module|structured_clone|web_crypto|websocket|worker_threads)::/.test(
             name,
           ),
       )

@@ -3,6 +3,7 @@
 #![allow(warnings, reason = "Cargo turns lints off only for the crates of a registry")]
 
 mod builtin;
+mod hooks;
 pub mod internal;
 pub mod wrappers;
 

@@ -5,6 +5,7 @@
 
 #![allow(deprecated, reason = "the provider with post-quantum key exchange needs a large C library")]
 
+mod secrets;
 mod verify;
 
 use crate::owned::{Bytes, throw};
@@ -16,6 +17,7 @@ use rustls::pki_types::{PrivateKeyDer, ServerName};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ALL_VERSIONS, ClientConfig, ClientConnection, Connection, ServerConfig, ServerConnection};
+use secrets::Secrets;
 use std::io::{Read as _, Write as _};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -67,17 +69,20 @@ impl Identity {
 pub struct Session {
     #[qjs(skip_trace)]
     connection: Connection,
+    #[qjs(skip_trace)]
+    secrets: Arc<Secrets>,
 }
 
 #[rquickjs::methods(rename_all = "camelCase")]
 impl Session {
     #[qjs(constructor)]
     pub fn new(ctx: Ctx<'_>, settings: Object<'_>) -> Result<Self> {
-        let mut connection =
-            if settings.get("isServer")? { accept(&ctx, &settings) } else { connect(&ctx, &settings) }?;
+        let secrets = Arc::new(Secrets::default());
+        let open = if settings.get("isServer")? { accept } else { connect };
+        let mut connection = open(&ctx, &settings, secrets.clone())?;
         // The socket encrypts one bounded piece at a time.
         connection.set_buffer_limit(None);
-        Ok(Self { connection })
+        Ok(Self { connection, secrets })
     }
 
     /// Takes bytes from the peer. The text before a fault is valid.
@@ -95,6 +100,7 @@ impl Session {
         result.set("text", Bytes(text))?;
         result.set("hasEnded", has_ended)?;
         result.set("fault", fault)?;
+        result.set("secrets", self.secrets.take())?;
         Ok(result)
     }
 
@@ -133,7 +139,7 @@ impl Session {
     }
 }
 
-fn connect(ctx: &Ctx<'_>, settings: &Object<'_>) -> Result<Connection> {
+fn connect(ctx: &Ctx<'_>, settings: &Object<'_>, secrets: Arc<Secrets>) -> Result<Connection> {
     let builder = ClientConfig::builder_with_provider(provider(settings)?)
         .with_protocol_versions(ALL_VERSIONS)
         .map_err(|error| throw(ctx, error))?
@@ -144,6 +150,7 @@ fn connect(ctx: &Ctx<'_>, settings: &Object<'_>) -> Result<Connection> {
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = protocols(settings)?;
+    config.key_log = secrets;
     config.resumption = Resumption::disabled();
     let name = match settings.get::<_, Option<String>>("servername")? {
         Some(name) => ServerName::try_from(name).map_err(|error| throw(ctx, error))?,
@@ -153,7 +160,7 @@ fn connect(ctx: &Ctx<'_>, settings: &Object<'_>) -> Result<Connection> {
     ClientConnection::new(Arc::new(config), name).map(Connection::Client).map_err(|error| throw(ctx, error))
 }
 
-fn accept(ctx: &Ctx<'_>, settings: &Object<'_>) -> Result<Connection> {
+fn accept(ctx: &Ctx<'_>, settings: &Object<'_>, secrets: Arc<Secrets>) -> Result<Connection> {
     let builder = ServerConfig::builder_with_provider(provider(settings)?)
         .with_protocol_versions(ALL_VERSIONS)
         .map_err(|error| throw(ctx, error))?;
@@ -165,6 +172,7 @@ fn accept(ctx: &Ctx<'_>, settings: &Object<'_>) -> Result<Connection> {
     let identity = identity(settings)?.ok_or_else(|| throw(ctx, "a TLS server needs the options `key` and `cert`"))?;
     let mut config = builder.with_cert_resolver(identity);
     config.alpn_protocols = protocols(settings)?;
+    config.key_log = secrets;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     config.ignore_client_order = settings.get("honorCipherOrder")?;
     ServerConnection::new(Arc::new(config)).map(Connection::Server).map_err(|error| throw(ctx, error))

@@ -182,6 +182,21 @@ async function objects() {
     crypto.generateKeyPairSync("ed25519").privateKey,
   );
 
+  assert.ok(structuredClone(privateKey).equals(privateKey));
+  const [first, second] = await Promise.all(
+    [1, 2].map(() =>
+      subtle.generateKey({ name: "AES-GCM", length: 128 }, false, ["encrypt"]),
+    ),
+  );
+  assert.ok(types.isCryptoKey(structuredClone(first)));
+  assert.deepEqual(structuredClone(first), first);
+  assert.notDeepEqual(first, second);
+  assert.equal(crypto.scryptSync("a", "b", 1, null).length, 1);
+  assert.deepEqual(
+    [crypto.rng(1).length, crypto.prng(1).length, crypto.fips],
+    [1, 1, 0],
+  );
+
   assert.match(crypto.randomUUID(), /^\w{8}-\w{4}-4\w{3}-[89ab]\w{3}-\w{12}$/);
   const filled = crypto.randomFillSync(new Uint32Array(10), 1, 8);
   assert.ok(filled[0] === 0 && filled[9] === 0 && filled.some(Boolean));

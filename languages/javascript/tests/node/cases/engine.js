@@ -135,4 +135,41 @@ for (const [text, expected] of Object.entries({
 
 assert.equal(String(Math.abs), "function abs() { [native code] }");
 
-console.log("ok");
+/** Leaves a `for await` in one way, and returns the order of what happened. */
+async function leave(way, close) {
+  const steps = [];
+  const iterator = {
+    next: async () => ({ value: 1 }),
+    return: close?.bind(null, steps),
+  };
+  const loop = async () => {
+    outer: for (const _ of [1])
+      for await (const value of { [Symbol.asyncIterator]: () => iterator }) {
+        if (steps.push("body") === 1) continue;
+        if (way === "throw") throw "thrown";
+        if (way === "return") return value;
+        if (way === "break") break;
+        continue outer;
+      }
+  };
+  steps.push(await loop().catch(String));
+  return steps.slice(2).join();
+}
+
+(async () => {
+  const close = async (steps) => {
+    await new Promise(setImmediate);
+    return { value: steps.push("closed") };
+  };
+  for (const [way, closer, expected] of [
+    ["throw", close, "closed,thrown"],
+    ["throw", () => Promise.reject("ignored"), "thrown"],
+    ["throw", assert.fail, "thrown"],
+    ["throw", undefined, "thrown"],
+    ["return", close, "closed,1"],
+    ["break", close, "closed,"],
+    ["continue", close, "closed,"],
+  ])
+    assert.equal(await leave(way, closer), expected, way);
+  console.log("ok");
+})();

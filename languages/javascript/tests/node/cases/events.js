@@ -26,6 +26,17 @@ run({
     assert.deepEqual(await once(emitter, "a"), [1, 2]);
   },
 
+  async "`on` yields what it has, then the error"() {
+    const emitter = new EventEmitter();
+    const events = EventEmitter.on(emitter, "a");
+    emitter.emit("a", 1);
+    emitter.emit("error", new Error("failed"));
+    assert.deepEqual((await events.next()).value, [1]);
+    await assert.rejects(events.next(), /failed/);
+    assert.ok((await events.next()).done);
+    assert.deepEqual(emitter.eventNames(), []);
+  },
+
   async aborts() {
     const signal = AbortSignal.abort("why");
     const error = { code: "ABORT_ERR", cause: "why" };

@@ -84,6 +84,28 @@ async function main() {
   assert.equal(text("inner/../b"), "a\nb");
   assert.deepEqual(fs.readdirSync("inner/..").sort(), ["b", "inner"]);
 
+  fs.symlinkSync("../folder", "copy/linked");
+  const tree = ["b", "inner", "linked", "linked/b", "linked/secret"];
+  const typed = { recursive: true, withFileTypes: true };
+  assert.deepEqual(fs.readdirSync("copy", { recursive: true }).sort(), tree);
+  assert.deepEqual(
+    (await fs.promises.readdir("copy", { recursive: true })).sort(),
+    tree,
+  );
+  // Node.js 20 does not enter the link.
+  if (parseInt(process.versions.node, 10) >= 22)
+    assert.equal(fs.readdirSync("copy", typed).length, tree.length);
+  assert.equal((await fs.promises.readdir("copy", typed)).length, 3);
+  fs.unlinkSync("copy/linked");
+
+  const polled = fs.watchFile("later", { interval: 5, bigint: true }, Boolean);
+  assert.equal((await once(polled, "change"))[0].ino, 0n);
+  fs.renameSync("folder/b", "later");
+  assert.equal((await once(polled, "change"))[0].size, 3n);
+  fs.unwatchFile("later");
+  // It does not keep the program running.
+  fs.watchFile(__filename, { persistent: false }, assert.fail);
+
   let calls = 0;
   fs.stat("a", () => assert.fail(`${++calls}`));
   await once(process, "uncaughtException");

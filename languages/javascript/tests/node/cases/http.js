@@ -21,6 +21,48 @@ const CLOSE = "Connection: close\r\n";
 const response = async (request) => (await once(request.end(), "response"))[0];
 
 run({
+  async "`Content-Disposition` keeps its bytes"() {
+    const name = Buffer.from("bår").toString("latin1");
+    const server = await serve((req, res) => {
+      if (req.url === "/sized") res.setHeader("Content-Length", 1);
+      res.setHeader("Content-Disposition", name);
+      if (req.url === "/chunked") res.write("a");
+      res.end("a");
+    });
+    for (const path of ["/sized", "/chunked", "/implicit"])
+      assert.match(
+        await dial(server, get(path, CLOSE)).all,
+        new RegExp(`: ${name}\r`),
+        path,
+      );
+  },
+
+  async "a server refuses malformed hints, and an encoding"() {
+    const server = await serve((req, res) => {
+      for (const link of ["</>; ", "</>; a b"])
+        assert.throws(() => res.writeEarlyHints({ link }), {
+          code: "ERR_INVALID_ARG_VALUE",
+        });
+      assert.throws(() => req.socket.setEncoding("utf8"), {
+        code: "ERR_HTTP_SOCKET_ENCODING",
+      });
+      res.writeEarlyHints({ link: '</a>; rel=preload; as="style"' });
+      res.end();
+    });
+    assert.match(await dial(server, get("/", CLOSE)).all, /103 .*200 /s);
+  },
+
+  async "a paused request keeps its listeners after the answer"() {
+    const server = await serve();
+    dial(server, `${get("/", "Content-Length: 1\r\n")}a`);
+    const request = await new Promise((resolve) =>
+      server.on("request", (req, res) =>
+        req.on("data", () => res.end(() => resolve(req.pause()))),
+      ),
+    );
+    assert.equal(request.listenerCount("data"), 1);
+  },
+
   async "the client sends what it is given"() {
     const server = await serve(async (req, res) => {
       const body = await text(req);

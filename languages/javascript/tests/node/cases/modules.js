@@ -147,6 +147,37 @@ const CASES = [
     () => Object.keys(structuredClone(JSON.parse('{"__proto__":{}}'))),
     ["__proto__"],
   ],
+  [
+    () => {
+      const bytes = Buffer.alloc(4, 7);
+      const value = {
+        views: [bytes, new DataView(bytes.buffer, 1)],
+        map: new Map(),
+      };
+      const { views, map } = structuredClone(value.map.set(1, value).get(1));
+      return [
+        views[0].buffer === views[1].buffer,
+        views[1].getInt8(2),
+        map.get(1).map === map,
+      ];
+    },
+    [true, 7, true],
+  ],
+  [
+    () => structuredClone(new Error("", { cause: [new Date(1)] })).cause,
+    [new Date(1)],
+  ],
+  [() => structuredClone({ a() {} }), 25],
+  [
+    () => {
+      const { buffer } = Uint8Array.of(1);
+      return [
+        structuredClone(buffer, { transfer: [buffer] }).byteLength,
+        buffer.byteLength,
+      ];
+    },
+    [1, 0],
+  ],
   [() => v8.getHeapStatistics().used_heap_size > 0, true],
   [() => monitorEventLoopDelay().enable(), true],
   [() => new TextEncoder().encode("\ud800").length, 3],

@@ -33,6 +33,9 @@ assert.throws(
   { code: "EFBIG" },
 );
 
+fs.chownSync("/tmp", 0, -1);
+assert.throws(() => fs.chownSync("/tmp", -1, 1000), { code: "EPERM" });
+
 // The Pod's limit.
 assert.equal(require("node:os").totalmem(), 256 << 20);
 assert.equal(process.constrainedMemory(), 256 << 20);

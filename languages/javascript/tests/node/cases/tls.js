@@ -41,6 +41,27 @@ async function attempt(identity, options) {
   return result || "closed";
 }
 
+async function keysAndCiphers() {
+  for (const ciphers of ["FOO", "aes256-sha"])
+    assert.throws(() => tls.createServer({ ciphers }), {
+      code: "ERR_SSL_NO_CIPHER_MATCH",
+    });
+  // Mail clients pass this one.
+  assert.equal(await attempt(good, { ciphers: "SSLv3" }), "echo");
+
+  const logs = [[], []];
+  const server = tls.createServer(good, (socket) => socket.end());
+  server.on("keylog", (line) => logs[0].push(`${line}`));
+  const socket = tls.connect(await listen(server));
+  await text(socket.on("keylog", (line) => logs[1].push(`${line}`)));
+  server.close();
+  assert.match(
+    logs[0].sort()[0],
+    /^CLIENT_HANDSHAKE_TRAFFIC_SECRET \w{64} \w{96}\n$/,
+  );
+  assert.deepEqual(logs[0], logs[1].sort());
+}
+
 async function verification() {
   const middle = issue("middle", { by: root, isAuthority: true });
   const own = issue("a.test", { isAuthority: true });
@@ -267,6 +288,7 @@ async function otherServers() {
     verification,
     upgrade,
     requests,
+    keysAndCiphers,
     pausedServer,
     otherServers,
   ])

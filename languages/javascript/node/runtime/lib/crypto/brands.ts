@@ -4,6 +4,9 @@ import type { Material } from "./material.js";
 
 type Entry = { form: "CryptoKey" | "KeyObject"; material: Material };
 
+/** The method that `structuredClone` calls. */
+export const CLONE = Symbol.for("__wasm_rquickjs.structuredClone");
+
 export const keys = new WeakMap<object, Entry>();
 
 export function isKeyObject(value: unknown): boolean {

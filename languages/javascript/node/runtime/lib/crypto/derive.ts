@@ -43,8 +43,9 @@ export function scryptSync(
   password: unknown,
   salt: unknown,
   length: number,
-  options: ScryptOptions = {},
+  given?: ScryptOptions | null,
 ): Buffer {
+  const options = given ?? {};
   const secret = bytes(password, "password");
   const seed = bytes(salt, "salt");
   validateInt32(length, "keylen", 0);

@@ -131,6 +131,7 @@ export const all = {
   pbkdf2Sync,
   privateDecrypt,
   privateEncrypt,
+  prng: randomBytes,
   pseudoRandomBytes: randomBytes,
   publicDecrypt,
   publicEncrypt,
@@ -139,6 +140,7 @@ export const all = {
   randomFillSync,
   randomInt,
   randomUUID,
+  rng: randomBytes,
   scrypt,
   scryptSync,
   secureHeapUsed: refused("`crypto.secureHeapUsed`"),
@@ -153,3 +155,5 @@ export const all = {
   webcrypto,
   X509Certificate: refused("`crypto.X509Certificate`"),
 };
+
+Object.defineProperty(all, "fips", { get: all.getFips, set: all.setFips });

@@ -8,7 +8,7 @@ import {
 import { validateObject } from "__wasm_rquickjs_builtin/internal/validators";
 import * as native from "../native/crypto.js";
 import { bytes, failure, isBinary } from "./arguments.js";
-import { keys } from "./brands.js";
+import { CLONE, keys } from "./brands.js";
 import { type Structure, undecodable, writeKey } from "./der.js";
 import { type Jwk, readJwk, writeJwk } from "./jwk.js";
 import {
@@ -79,6 +79,10 @@ export class KeyObject {
 
   get [Symbol.toStringTag](): string {
     return "KeyObject";
+  }
+
+  [CLONE](): KeyObject {
+    return keyObject(materialOf(this));
   }
 
   equals(other: unknown): boolean {

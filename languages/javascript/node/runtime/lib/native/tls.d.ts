@@ -30,6 +30,8 @@ export class Session {
     text: Uint8Array;
     hasEnded: boolean;
     fault?: string;
+    /** The new lines for the event `keylog`. */
+    secrets: string[];
   };
   send(text: Uint8Array): void;
   end(): void;

@@ -3,6 +3,8 @@
 import port from "ext:deno_node/url.ts";
 import upstream from "__wasm_rquickjs_builtin/url";
 
+port.Url.prototype.parse = port.Url.prototype.urlParse;
+
 export const {
   URL,
   URLSearchParams,

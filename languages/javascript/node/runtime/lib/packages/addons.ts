@@ -16,8 +16,19 @@ const FINDERS = [
   "@mapbox/node-pre-gyp",
 ];
 
+/** Presents a substitute as an entry of upstream's table of mocked modules, which `require` asks first. */
+export function asMock(
+  request: string,
+  file: string | undefined,
+  findMock: (request: string) => unknown,
+): unknown {
+  const addon = substitute(request, file);
+  if (!addon) return findMock(request);
+  return { cache: true, _cachedCjsReady: true, _cachedCjsResult: addon };
+}
+
 /** Returns what a file gets for `require(request)`, if that is its way to an addon. */
-export function substitute(request: string, file: string | undefined): unknown {
+function substitute(request: string, file: string | undefined): unknown {
   const isFinder = FINDERS.includes(request);
   const name =
     (isFinder || request.endsWith(".node")) && file && packageOf(file);
@@ -43,8 +54,14 @@ export function addonError(file: string): Error {
   );
 }
 
-/** bcryptjs has no addon, but the interpreter would take seconds for each hash. */
 export function adaptSource(file: string, source: string): string {
+  // Without `WebAssembly`, undici must fail when it connects, and not end a program that only loads it, as cheerio does.
+  if (file.includes("/undici/"))
+    return source.replace(
+      "llhttpPromise.catch()",
+      "llhttpPromise.catch(() => {})",
+    );
+  // bcryptjs has no addon, but the interpreter would take seconds for each hash.
   if (!file.includes("/node_modules/bcryptjs/")) return source;
   return source.replace(
     "function _crypt(b, salt, rounds, callback, progressCallback)",

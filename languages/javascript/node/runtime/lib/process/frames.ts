@@ -41,3 +41,8 @@ export class CallSite {
       });
   }
 }
+
+/** Returns the function above which a captured trace begins. */
+export function boundary(given: unknown, captureStackTrace: unknown): unknown {
+  return given ?? captureStackTrace;
+}

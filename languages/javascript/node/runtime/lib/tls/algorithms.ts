@@ -96,6 +96,10 @@ const CLASSES = new Map([
   ["aRSA", "RSA"],
 ]);
 
+/** The starts of the names of OpenSSL's ciphers and classes, including those that rustls lacks. */
+const KNOWN_TO_OPENSSL =
+  /^(@|ALL|COMPLEMENTOF|DEFAULT|HIGH|MEDIUM|SSLv3|SUITEB|TLS|AES|ARIA|CAMELLIA|CHACHA20|SHA|[aek]?(A?ECDH|[AE]?DH|EECDH|DSS|ECDSA|NULL|PSK|RSA|SRP))/;
+
 export function suitesOf(options: SecureContextOptions): number[] {
   const versions = versionsOf(options);
   const list = options.ciphers || defaults.DEFAULT_CIPHERS;
@@ -159,6 +163,10 @@ function versionsOf({
 
 function ciphersOf(list: string): Suite[] {
   const rules = list.split(/[:, ]+/);
+  if (!rules.some((rule) => KNOWN_TO_OPENSSL.test(rule.replace(/^[!+-]/, ""))))
+    throw Object.assign(new Error(`no cipher match for \`${list}\``), {
+      code: "ERR_SSL_NO_CIPHER_MATCH",
+    });
   const select = (rule: string): Suite[] =>
     SUITES.filter(
       ({ name, version }) =>

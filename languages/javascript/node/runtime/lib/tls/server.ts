@@ -72,6 +72,7 @@ function accept(
     "error",
     (error) => isAccepted || server.emit("tlsClientError", error, socket),
   );
+  socket.on("keylog", (line) => server.emit("keylog", line, socket));
   socket.on("close", () => clearTimeout(timer));
   socket.on("secure", () => {
     clearTimeout(timer);

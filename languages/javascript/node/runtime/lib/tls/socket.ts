@@ -163,7 +163,8 @@ export class TLSSocket extends Layer {
     if (!this.#session || this.#hasEnded) return false;
     if (!bytes) return this.#end();
     this._unrefTimer();
-    const { text, hasEnded, fault } = this.#session.receive(bytes);
+    const { text, hasEnded, fault, secrets } = this.#session.receive(bytes);
+    for (const line of secrets) this.emit("keylog", Buffer.from(line));
     this.#flush();
     const agreement =
       this.secureConnecting && !fault && this.#session?.agreement();

@@ -1,6 +1,6 @@
 // `CryptoKey`, and the rules for making one.
 
-import { keys } from "../brands.js";
+import { CLONE, keys } from "../brands.js";
 import { type Material, typeOf } from "../material.js";
 
 export type Description = { name: string } & Record<string, unknown>;
@@ -14,18 +14,18 @@ type Properties = {
 const PUBLIC_USAGES = ["encrypt", "verify", "wrapKey"];
 
 export class CryptoKey {
-  #type: string;
+  #material: Material;
   #properties: Properties;
 
   constructor(token: unknown, material: Material, properties: Properties) {
     if (token !== keys) throw new TypeError("Illegal constructor");
-    this.#type = typeOf(material);
+    this.#material = material;
     this.#properties = properties;
     keys.set(this, { form: "CryptoKey", material });
   }
 
   get type(): string {
-    return this.#type;
+    return typeOf(this.#material);
   }
 
   get algorithm(): Description {
@@ -42,6 +42,14 @@ export class CryptoKey {
 
   get [Symbol.toStringTag](): string {
     return "CryptoKey";
+  }
+
+  [CLONE](): CryptoKey {
+    return new CryptoKey(
+      keys,
+      this.#material,
+      structuredClone(this.#properties),
+    );
   }
 }
 

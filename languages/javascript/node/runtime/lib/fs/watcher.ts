@@ -3,7 +3,7 @@
 import EventEmitter from "node:events";
 import { basename, resolve } from "node:path";
 import { fs_readdir } from "__wasm_rquickjs_builtin/fs_native";
-import { stat } from "./native/files.js";
+import { stat } from "../native/files.js";
 
 type Entry = { inode: number; isFile: boolean; version: string };
 /** By the path below the watched one, which itself has the empty name. */
