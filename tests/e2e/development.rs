@@ -380,6 +380,48 @@ fn doctor_reports_what_it_sees_in_its_sandbox() {
 }
 
 #[test]
+fn doctor_adds_the_ports_and_folders_that_it_sees() {
+    let dir = tempfile::tempdir().unwrap();
+    let manifests = "\
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: a}
+spec:
+  selector: {matchLabels: {app: a}}
+  template:
+    metadata: {labels: {app: a}}
+    spec:
+      containers:
+      - name: a # mine
+        image: a
+        args: [echo, '70']
+";
+    let migration = "\
+apiVersion: batch/v1
+kind: Job
+metadata: {name: m, annotations: {dhow.dev/before-rollout: 'true'}}
+spec:
+  template:
+    spec:
+      restartPolicy: Never
+      containers:
+      - name: m
+        image: a
+        workingDir: /data
+        args: [write, /data/a, b]
+";
+    let settings = format!("name = 'a'\n{COPY}");
+    let folder =
+        Folder::new(dir.path(), &[("dhow.toml", &settings), ("k8s/a.yaml", manifests), ("k8s/m.yaml", migration)]);
+    folder.save_program("tests/guests/tool.wasm", 0);
+    let (is_healthy, report) = folder.run(None, &["doctor", "--fix"]);
+    for says in ["+         ports:", "wrote k8s/service.yaml", "wrote k8s/claim.yaml", "wrote in volumes: /data/a"] {
+        assert!(is_healthy && report.contains(says) && !report.contains("they lack"), "{report}");
+    }
+    assert!(std::fs::read_to_string(folder.0.join("k8s/a.yaml")).unwrap().contains("- name: a # mine\n"));
+}
+
+#[test]
 fn cleanup_covers_a_killed_run_and_spares_what_others_have_added() {
     let (dir, cluster) = start_cluster();
     let set = |policy: &str| {

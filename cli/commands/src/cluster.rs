@@ -60,7 +60,7 @@ pub(crate) enum Verb {
     /// Build a project and apply it to the current cluster
     Deploy(develop::deploy::Args),
     /// Build a project, start it in a sandbox, and report what happens
-    Doctor(project::Args),
+    Doctor(develop::doctor::Args),
     /// Update the adapters that `dhow new` copied into a project
     Refresh(develop::refresh::Args),
     /// Run a Compose file, or convert it to Kubernetes YAML

@@ -1,5 +1,7 @@
-//! Plans the Pods that `dhow doctor` starts in its sandbox, and turns what they did into findings.
+//! Plans the Pods that `dhow doctor` starts in its sandbox, and turns what they did into findings and edits.
 
+pub mod fix;
+mod folders;
 pub mod observation;
 pub mod plan;
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub mod ignore;
 pub mod objects;
 pub mod recipe;
 pub mod rollout;
+pub mod start;
 
 use serde_json::Value as Tree;
 

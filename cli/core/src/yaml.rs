@@ -1,6 +1,7 @@
 //! Writes YAML as `kubectl` does: keys in natural order, lists not indented below their key, and quotes only where a
 //! string would be ambiguous. [`read`] does the reverse.
 
+pub(crate) mod edit;
 mod read;
 
 pub(crate) use read::{Dialect, MERGE_TAGS, read_as};

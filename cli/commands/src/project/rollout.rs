@@ -5,12 +5,14 @@ use crate::output;
 use crate::verbs::objects::apply::{self, DryRun};
 use crate::waiting::explaining;
 use anyhow::{Context as _, anyhow, bail};
+use dhow_api::meta;
 use dhow_cli_core::project::objects::{self, Images};
 use dhow_cli_core::project::rollout::{has_crashed, has_images_of, is_complete, is_running, is_serving, is_workload};
+use dhow_cli_core::project::start::{self, Sample, Start};
 use dhow_cli_core::selector;
 use dhow_client::{Event, resource_path};
 use dhow_diagnosis::{container_failure, creation_failure};
-use futures_util::future::try_join_all;
+use futures_util::future::{join_all, try_join_all};
 use serde_json::Value as Tree;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -24,6 +26,9 @@ const STOP_RETRY: Duration = Duration::from_millis(10);
 
 /// The interval at which the earlier run of a Job is checked.
 const JOB_RETRY: Duration = Duration::from_millis(200);
+
+/// The time for which a new program without a readiness probe may compute before a command stops watching it.
+const LOADING_MAX: Duration = Duration::from_secs(60);
 
 /// The place of an object in the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -222,6 +227,15 @@ impl<'a> Rollout<'a> {
         }
     }
 
+    /// Waits until the new programs have [loaded](until_loaded).
+    pub(crate) async fn wait_for_loading(&self) {
+        let each = self
+            .workloads
+            .iter()
+            .map(|Workload { pods, earlier, .. }| until_loaded(self.session, pods, |pod| !earlier.contains(&uid(pod))));
+        join_all(each).await;
+    }
+
     /// Waits until the nodes have stopped the terminating Pods. A rollout is complete before that, while a node may
     /// still send them requests.
     pub(crate) async fn wait_for_stops(&self) -> anyhow::Result<()> {
@@ -264,6 +278,36 @@ impl<'a> Rollout<'a> {
             }
         }
     }
+}
+
+/// Waits until the program in one new Pod of a list first waits. Without a readiness probe, a Pod is available while it
+/// loads, and may still fail. Returns at once for a user who cannot read the node's statistics.
+pub(crate) async fn until_loaded(session: &Session, pods: &str, is_new: impl Fn(&Tree) -> bool) {
+    let list = session.client.get(pods).await.unwrap_or_default();
+    let has_probe = |it: &Tree| it["readinessProbe"].is_object() || it["startupProbe"].is_object();
+    let is_watched =
+        |pod: &&Tree| is_new(pod) && is_serving(pod) && !meta::list(pod, "spec.containers").iter().any(has_probe);
+    let Some(pod) = items(&list).iter().find(is_watched) else { return };
+    let began = tokio::time::Instant::now();
+    let mut samples = Start::default();
+    while began.elapsed() < LOADING_MAX {
+        let summary = node_summary(session, meta::text(pod, "spec.nodeName"));
+        let Ok(Ok(summary)) = tokio::time::timeout(LOADING_MAX, summary).await else { return };
+        let statistics = start::statistics(&summary, pod).filter(|it| !start::has_clients(it));
+        let Some(cpu) = statistics.and_then(start::cpu_time) else { return };
+        samples.add(Sample { age: began.elapsed(), cpu, has_slept: None });
+        if samples.has_waited(Duration::ZERO) {
+            return;
+        }
+        tokio::time::sleep(start::WINDOW).await;
+    }
+    output::note(format!("warning: Pod {} has not waited yet, so it may still be loading", name_of(pod)));
+}
+
+/// Reads the processor time of a node's Pods.
+pub(crate) async fn node_summary(session: &Session, node: &str) -> anyhow::Result<Tree> {
+    let path = format!("/api/v1/nodes/{node}/proxy/stats/summary?only_cpu_and_memory=true");
+    session.client.get(&path).await.context("reading the node's statistics")
 }
 
 /// The list of the Pods of this run of a Job.

@@ -2,7 +2,7 @@
 //!
 //! Only known kinds and fields are kept. A webhook, another image or a permission could reach beyond the sandbox.
 
-use crate::project::objects::{CONTAINER_LISTS, is_before_rollout};
+use crate::project::objects::{CONTAINER_LISTS, images_of, is_before_rollout};
 use dhow_api::meta;
 use serde_json::{Value as Tree, json};
 
@@ -24,6 +24,20 @@ pub struct Plan {
     pub runs: Vec<Run>,
 }
 
+/// A component that was built.
+#[derive(Clone, Default)]
+pub struct Program {
+    pub name: String,
+    /// The reference by which the objects name it.
+    pub image: String,
+    /// It runs none of its code before its first request.
+    pub is_handler: bool,
+    /// The absolute paths of its own files in a container.
+    pub packed: Vec<String>,
+    /// The ports that `dhow init` writes for it, which are therefore no edits of a user.
+    pub guessed_ports: Vec<u16>,
+}
+
 /// One start of a workload.
 #[derive(Default)]
 pub struct Run {
@@ -32,6 +46,8 @@ pub struct Run {
     /// That object for validation, if it is of a built-in kind with a Pod template.
     pub workload: Option<Tree>,
     pub pod: Tree,
+    /// That of its first container with a built image.
+    pub program: Option<Program>,
     /// It is meant to exit.
     pub is_job: bool,
     /// It runs to its end before the others start.
@@ -47,8 +63,9 @@ pub struct Run {
 }
 
 impl Plan {
-    /// Plans a run for each workload that has one of the `built` images.
-    pub fn new(objects: &[Tree], built: &[&str]) -> Self {
+    /// Plans a run for each workload that has the image of one of the programs.
+    pub fn new(objects: &[Tree], programs: &[Program]) -> Self {
+        let built = &Vec::from_iter(programs.iter().map(|program| program.image.as_str()));
         let mut plan = Self::default();
         for object in objects {
             if matches!(meta::kind(object), "ConfigMap" | "Secret" | "Service") && object["apiVersion"] == "v1" {
@@ -56,8 +73,9 @@ impl Plan {
             }
             let places = ["spec.jobTemplate.spec.template", "spec.template"];
             let template = places.iter().find_map(|place| meta::at(object, place)).unwrap_or(object);
-            if crate::project::objects::images_of(template).any(|image| built.contains(&image)) {
+            if let Some(program) = images_of(template).find_map(|image| programs.iter().find(|it| it.image == image)) {
                 let mut run = plan.run(object, template, built);
+                run.program = Some(program.clone());
                 // Otherwise the port may be that of a container that was left out.
                 if run.lacks.is_empty() && !run.is_job {
                     run.needed_ports.extend(objects.iter().filter_map(|it| target_port(it, template)));
@@ -119,6 +137,11 @@ impl Plan {
 }
 
 impl Run {
+    /// Whether the Pod has only a handler.
+    pub(super) fn is_handler(&self) -> bool {
+        self.program.as_ref().is_some_and(|it| it.is_handler) && meta::list(&self.pod, "spec.containers").len() == 1
+    }
+
     /// The path of the request to a port.
     pub fn path(&self, port: u16) -> &str {
         self.probe.as_ref().filter(|probe| probe.0 == port).map_or("/", |probe| &probe.1)
@@ -160,10 +183,15 @@ impl Run {
 
 /// The first target port of a Service that selects the Pod, if it is a number.
 fn target_port(service: &Tree, pod: &Tree) -> Option<u16> {
-    let selector = meta::map(service, "spec.selector").filter(|it| service["kind"] == "Service" && !it.is_empty())?;
-    let is_selected = selector.iter().all(|(key, value)| pod["metadata"]["labels"][key] == *value);
     let port = &service["spec"]["ports"][0];
-    number(port.get("targetPort").unwrap_or(&port["port"])).filter(|_| is_selected && port["protocol"] != "UDP")
+    let is_relevant = selects(service, pod) && port["protocol"] != "UDP";
+    number(port.get("targetPort").unwrap_or(&port["port"])).filter(|_| is_relevant)
+}
+
+/// Checks for a Service that selects the Pod.
+pub(super) fn selects(service: &Tree, pod: &Tree) -> bool {
+    let selector = meta::map(service, "spec.selector").filter(|it| service["kind"] == "Service" && !it.is_empty());
+    selector.is_some_and(|it| it.iter().all(|(key, value)| pod["metadata"]["labels"][key] == *value))
 }
 
 fn number(port: &Tree) -> Option<u16> {

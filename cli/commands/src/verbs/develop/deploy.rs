@@ -10,6 +10,7 @@ use dhow_cli_core::project::endpoint;
 use dhow_cli_core::project::objects::{Images, is_before_rollout};
 use dhow_languages::recipe::Profile;
 use dhow_runtime_contract::EntryPoint;
+use futures_util::future::join;
 use serde_json::Value as Tree;
 use std::time::Duration;
 
@@ -90,8 +91,11 @@ async fn deploy(
         anyhow!("the rollout did not complete within {timeout} s\nhint: `dhow get pods` and `dhow describe pod NAME` show why")
     })??;
     // A command counts as available while it runs, even if it fails at once.
-    if has_command && let Ok(failure) = tokio::time::timeout(SETTLE_TIME, rollout.failure()).await {
-        return Err(failure);
+    if has_command {
+        tokio::select! {
+            failure = rollout.failure() => return Err(failure),
+            _ = join(rollout.wait_for_loading(), tokio::time::sleep(SETTLE_TIME)) => {}
+        }
     }
     output::line(format!("deployed to {}, namespace {}", session.client.server(), session.namespace));
     for at in entrances {

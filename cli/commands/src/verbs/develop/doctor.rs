@@ -1,5 +1,6 @@
 //! `dhow doctor`: builds a project, starts it in a sandbox, and reports what it saw.
 
+mod files;
 mod sandbox;
 
 use crate::kube::Global;
@@ -8,7 +9,8 @@ use crate::verbs::admin::status::Unhealthy;
 use crate::{output, signals};
 use anyhow::Context as _;
 use dhow_cli_core::application::{Adoption, Application, Unrecognized};
-use dhow_cli_core::doctor::plan::Plan;
+use dhow_cli_core::doctor::fix::Fix;
+use dhow_cli_core::doctor::plan::{Plan, Program};
 use dhow_cli_core::doctor::{Finding, Level};
 use dhow_cli_core::project::ignore::Rules;
 use dhow_cli_core::project::objects::{self, Images};
@@ -18,7 +20,7 @@ use dhow_languages::libraries::{self, Status};
 use dhow_languages::recipe::{Profile, SETTINGS};
 use dhow_languages::templates::adapters;
 use dhow_languages::tools::Tool;
-use sandbox::Cluster;
+use sandbox::{Cluster, Sandbox};
 use serde_json::Value as Tree;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -32,6 +34,16 @@ const EXIT_UNCHECKED: u8 = 3;
 /// An application before `dhow init`, with the files that it would get or the reason why it gets none.
 type Candidate = (PathBuf, Result<Adoption, Finding>);
 
+/// The project, and whether its manifests may be changed.
+#[derive(clap::Args)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    project: project::Args,
+    /// Add the ports and the written folders that were seen to the manifests
+    #[arg(long)]
+    fix: bool,
+}
+
 /// The heaviest finding so far.
 #[derive(Default)]
 struct Report(Level);
@@ -43,8 +55,8 @@ impl Report {
     }
 }
 
-pub(crate) async fn run(args: project::Args, global: &Global) -> anyhow::Result<()> {
-    let project = Project::search(&args.directory, Profile::Development)?;
+pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
+    let project = Project::search(&args.project.directory, Profile::Development)?;
     let (mut candidates, mut report) = (Vec::new(), Report::default());
     search(&project, &project.root, Rules::default(), DEPTH_MAX, &mut candidates)?;
     if project.components.is_empty() && candidates.is_empty() {
@@ -58,7 +70,7 @@ pub(crate) async fn run(args: project::Args, global: &Global) -> anyhow::Result<
              temporary sandbox without network access.",
         );
         let mut cluster = Cluster::default();
-        let checked = signals::unless_stopped(check(project, candidates, &mut cluster, &mut report)).await;
+        let checked = signals::unless_stopped(check(&args, project, candidates, &mut cluster, &mut report)).await;
         cluster.stop().await;
         checked??;
         output::line(format!("verdict    {}", report.0.verdict()));
@@ -76,6 +88,7 @@ pub(crate) async fn run(args: project::Args, global: &Global) -> anyhow::Result<
 }
 
 async fn check(
+    args: &Args,
     mut project: Project,
     candidates: Vec<Candidate>,
     cluster: &mut Cluster,
@@ -93,7 +106,8 @@ async fn check(
             Err((level, text)) => report.add(level, text),
         }
     }
-    manifests.extend(project.manifests()?);
+    // Mistakes that need no build are reported first.
+    project.manifests()?;
     let mut built = Vec::new();
     for component @ Component { name, directory, recipe } in &project.components {
         let missing = report_tools(name, &recipe.tools(), directory).await;
@@ -106,7 +120,7 @@ async fn check(
         match build::build(component).await {
             Ok(image) => {
                 report.add(Level::Ok, "builds");
-                built.push((name, image));
+                built.push((files::program(component, &image), image));
             }
             Err(err) => report.add(Level::Fails, format!("does not build; see the output above\n{err:#}")),
         }
@@ -115,22 +129,61 @@ async fn check(
         return Ok(());
     }
     output::note("starting the sandbox");
-    let (sandbox, mut images) = (cluster.start().await.context("starting the sandbox")?, Images::new());
-    for (name, image) in built {
-        images.insert(name.clone(), image.push(&sandbox.session, name).await?);
+    let sandbox = cluster.start().await.context("starting the sandbox")?;
+    let mut programs = Vec::new();
+    for (program, image) in built {
+        programs.push(Program { image: image.push(&sandbox.session, &program.name).await?, ..program });
     }
-    let objects = objects::plan(manifests, &images).objects;
-    let plan = Plan::new(&objects, &images.values().map(String::as_str).collect::<Vec<_>>());
-    for (name, image) in &images {
-        if !plan.runs.iter().any(|run| objects::images_of(&run.pod).any(|used| used == image)) {
-            report.add(Level::Change, format!("no workload in `k8s` has `image: {name}`, so it was not started"));
+    observe(args, &project, &manifests, &programs, &sandbox, report).await
+}
+
+/// Runs the programs, and runs them again after `--fix` has changed their manifests. `unsaved` are those of `dhow init`.
+async fn observe(
+    args: &Args,
+    project: &Project,
+    unsaved: &[Tree],
+    programs: &[Program],
+    sandbox: &Sandbox<'_>,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let images: Images = programs.iter().map(|it| (it.name.clone(), it.image.clone())).collect();
+    let mut may_write = args.fix;
+    loop {
+        let manifests = [unsaved, &project.manifests()?].concat();
+        let plan = Plan::new(&objects::plan(manifests, &images).objects, programs);
+        let seen = sandbox.run(&plan).await?;
+        let fix = Fix::new(&files::manifests(project)?, &seen, programs);
+        if std::mem::take(&mut may_write) && !fix.added.is_empty() {
+            files::save(project, &fix)?;
+            output::note("checking the changed manifests");
+            sandbox.clear(&plan).await?;
+            continue;
         }
+        for (name, image) in &images {
+            if !plan.runs.iter().any(|run| objects::images_of(&run.pod).any(|used| used == image)) {
+                report.add(Level::Change, format!("no workload in `k8s` has `image: {name}`, so it was not started"));
+            }
+        }
+        for (run, seen) in &seen {
+            output::line(&run.label);
+            seen.findings(run).into_iter().for_each(|(level, text)| report.add(level, text));
+        }
+        report_fix(&fix, report);
+        if !unsaved.is_empty() {
+            report.add(Level::Note, "after `dhow init`, `dhow doctor --fix` adds the ports and folders that it sees");
+        }
+        return Ok(());
     }
-    for (run, seen) in sandbox.run(&plan).await? {
-        output::line(&run.label);
-        seen.findings(run, &plan.objects).into_iter().for_each(|(level, text)| report.add(level, text));
+}
+
+fn report_fix(fix: &Fix, report: &mut Report) {
+    if !fix.added.is_empty() || !fix.left.is_empty() {
+        output::line("manifests");
     }
-    Ok(())
+    if !fix.added.is_empty() {
+        report.add(Level::Note, format!("they lack {}. Run `dhow doctor --fix` to add that", fix.added.join(" and ")));
+    }
+    fix.left.iter().for_each(|instructions| report.add(Level::Note, instructions));
 }
 
 /// Returns the component and adds the manifests that `dhow init` would create, without writing them.

@@ -117,14 +117,23 @@ pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
         failed = failure(&session, &application, &extras) => return Err(failed),
     };
     // A program that is no HTTP component counts as available while it runs, even if it ends at once.
-    if program.entry != Some(EntryPoint::Http)
-        && let Ok(failed) = tokio::time::timeout(SETTLE_TIME, failure(&session, &application, &extras)).await
-    {
-        return Err(failed);
+    if program.entry != Some(EntryPoint::Http) {
+        let pods = pods_of(&session, &application);
+        let loaded = crate::project::rollout::until_loaded(&session, &pods, |pod| extras.are_in(pod));
+        tokio::select! {
+            failed = failure(&session, &application, &extras) => return Err(failed),
+            _ = futures_util::future::join(loaded, tokio::time::sleep(SETTLE_TIME)) => {}
+        }
     }
     output::line(success);
     tell_address(&session, &args, program.entry).await?;
     extras::print_hosts(&session, &args.name, &extras).await
+}
+
+/// The list of an application's Pods.
+fn pods_of(session: &Session, application: &Application) -> String {
+    let pods = resource_path("", "v1", "pods", Some(&session.namespace), None);
+    format!("{pods}?labelSelector={}", escape(&format!("app={}", application.name)))
 }
 
 /// Returns the image for a dry run, which pushes nothing.
@@ -239,9 +248,7 @@ async fn apply(session: &Session, application: &Application, extras: &Extras) ->
 
 /// Resolves when a pod of this application cannot start, with the reason.
 async fn failure(session: &Session, application: &Application, extras: &Extras) -> anyhow::Error {
-    let pods = resource_path("", "v1", "pods", Some(&session.namespace), None);
-    let selector = escape(&format!("app={}", application.name));
-    let mut watcher = session.client.watch(&format!("{pods}?labelSelector={selector}"));
+    let mut watcher = session.client.watch(&pods_of(session, application));
     let mut pending = String::new();
     loop {
         let pods = match watcher.next().await {

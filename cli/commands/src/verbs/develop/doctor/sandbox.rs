@@ -2,6 +2,7 @@
 
 use crate::flags::compile::CompileArgs;
 use crate::kube::{Discovery, Global, Session};
+use crate::project::rollout::node_summary;
 use crate::verbs::objects::apply::{DryRun, apply_one};
 use crate::verbs::serve::server;
 use anyhow::Context as _;
@@ -10,6 +11,7 @@ use dhow_cli_core::doctor::Level;
 use dhow_cli_core::doctor::observation::{Observation, PATIENCE};
 use dhow_cli_core::doctor::plan::{Plan, Run};
 use dhow_cli_core::project::rollout::{container_statuses, has_crashed, is_running};
+use dhow_cli_core::project::start::{self, Sample, Start};
 use dhow_node::{Compile, JoinedIdentity, Node, Thresholds};
 use dhow_server::Server;
 use dhow_switch::Proto;
@@ -32,6 +34,9 @@ const POLL: Duration = Duration::from_millis(100);
 const AFTERMATH: Duration = Duration::from_secs(1);
 /// The last lines of a container's output that are read. The rotation of its log bounds their size.
 const OUTPUT_LINES_MAX: usize = 1000;
+
+/// The starts of the names of the engine's threads that run guests and their file operations.
+const GUEST_THREADS: [&str; 3] = ["dhow-guests", "dhow-slow-", "dhow-aside"];
 
 /// The parts that have started. They outlive an interrupted check, so that they stop in order.
 #[derive(Default)]
@@ -93,6 +98,18 @@ impl Sandbox<'_> {
         try_join_all(plan.runs.iter().zip(started).map(|(run, seen)| self.finish(run, seen))).await
     }
 
+    /// Removes the Pods, so that another plan can run. Their claims keep their files, as in a deployment.
+    pub(super) async fn clear(&self, plan: &Plan) -> anyhow::Result<()> {
+        self.session.client.delete(PODS, Some(&serde_json::json!({"gracePeriodSeconds": 1}))).await?;
+        while !meta::list(&self.session.client.get(PODS).await?, "items").is_empty() {
+            sleep(POLL).await;
+        }
+        for run in &plan.runs {
+            *self.node.parts().1.written_files(meta::name(&run.pod)).unwrap_or_default().lock() = Default::default();
+        }
+        Ok(())
+    }
+
     async fn start(&self, run: &Run, discovery: &Discovery) -> anyhow::Result<Observation> {
         let mut seen = Observation::default();
         if let Some(workload) = &run.workload
@@ -102,15 +119,29 @@ impl Sandbox<'_> {
         } else if let Err(err) = self.session.client.create(PODS, &run.pod).await {
             seen.obstacle = Some((Level::Fails, format!("its Pod is refused: {err}")));
         }
-        let (created, mut began) = (Instant::now(), None);
-        while seen.obstacle.is_none() && !seen.has_settled(run, began.as_ref().map_or(Duration::ZERO, Instant::elapsed))
-        {
+        let created = Instant::now();
+        let mut began = None;
+        let mut sleeps = Vec::new();
+        while seen.obstacle.is_none() && !seen.has_settled(run) {
             sleep(POLL).await;
             self.look(run, &mut seen).await?;
             // A program that is being compiled has not begun.
             let is_created =
                 container_statuses(&seen.pod).all(|it| it["state"]["waiting"]["reason"] != "ContainerCreating");
             began = (is_running(&seen.pod) && is_created).then(|| began.unwrap_or_else(Instant::now));
+            sleeps.push(are_guests_asleep());
+            match began.map(|began| began.elapsed()) {
+                Some(age) if seen.start.is_due(age) => {
+                    let summary = node_summary(&self.session, NODE).await?;
+                    let cpu = start::statistics(&summary, &seen.pod).and_then(start::cpu_time).unwrap_or_default();
+                    // Polling on a busy machine keeps a thread waiting for its turn for much of the time.
+                    let has_slept = 3 * sleeps.iter().filter(|is_asleep| **is_asleep).count() >= sleeps.len();
+                    seen.start.add(Sample { age, cpu, has_slept: Some(has_slept) });
+                    sleeps.clear();
+                }
+                Some(_) => {}
+                None => seen.start = Start::default(),
+            }
             if let Some(problem) = dhow_diagnosis::container_failure(&seen.pod).filter(|_| !has_crashed(&seen.pod)) {
                 seen.obstacle = Some((Level::Fails, format!("does not start: {}", problem.cause)));
             } else if began.is_none() && created.elapsed() > START_TIMEOUT {
@@ -146,6 +177,9 @@ impl Sandbox<'_> {
             // A container that could not start has no log.
             let log = self.session.client.text(http::Method::GET, &path, None).await.unwrap_or_default();
             seen.output += &String::from_utf8_lossy(&log);
+            // Only a running handler has this page.
+            let path = format!("/dhow/v1/fault?namespace=default&pod={pod}&container={name}");
+            seen.has_fault |= self.session.client.get(&path).await.is_ok_and(|fault| fault.is_object());
         }
         Ok((run, seen))
     }
@@ -160,4 +194,15 @@ impl Sandbox<'_> {
         (seen.files_in_volumes, seen.unsaved_files) = (files.in_volumes, files.unsaved);
         Ok(())
     }
+}
+
+/// Checks that no guest of this process runs, or waits for a processor or the disk.
+fn are_guests_asleep() -> bool {
+    let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
+    // Each is `ID (NAME) STATE ...`.
+    let mut states = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("stat")).ok());
+    !states.any(|state| {
+        let parts = state.split_once('(').and_then(|(_, rest)| rest.rsplit_once(") "));
+        parts.is_some_and(|(name, rest)| GUEST_THREADS.iter().any(|it| name.starts_with(it)) && !rest.starts_with('S'))
+    })
 }
