@@ -19,23 +19,31 @@ USES = {
     "LOAD_ATTR": {"AttributeError"},
 }
 
-_offered: dict[ModuleType, dict[str, Any]] = {}
-
 
 def offer(module: ModuleType, members: dict[str, Any]) -> None:
     """Adds attributes that `hasattr`, `getattr` and a `try` for them do not find."""
+    find = vars(module).get("__getattr__")
+    if not isinstance(find, _Attributes):
+        find = vars(module)["__getattr__"] = _Attributes(module, find)
+    find.members.update(members)
 
-    def find(name: str) -> Any:
-        if name in _offered[module]:
+
+class _Attributes:
+    def __init__(self, module: ModuleType, original: Any) -> None:
+        self.module = module
+        self.original = original
+        self.members: dict[str, Any] = {}
+
+    def __call__(self, name: str) -> Any:
+        if name in self.members:
             frame = sys._getframe(1)
             errors = USES.get(dis.opname[frame.f_code.co_code[frame.f_lasti]])
             if errors and not _catches(frame, errors):
-                return _offered[module][name]
-        problem = f"module '{module.__name__}' has no attribute '{name}'"
-        raise AttributeError(problem, name=name, obj=module)
-
-    _offered.setdefault(module, {}).update(members)
-    vars(module)["__getattr__"] = find
+                return self.members[name]
+        elif self.original:
+            return self.original(name)
+        problem = f"module '{self.module.__name__}' has no attribute '{name}'"
+        raise AttributeError(problem, name=name, obj=self.module)
 
 
 def is_import_optional(frame: FrameType) -> bool:

@@ -157,13 +157,15 @@ class Connection(_Base):  # type: ignore[misc]
         super().create_collation(name, *args)
         self._in_python.add(name.lower())
 
-    def backup(self, *args: Any, **options: Any) -> None:
-        self._require_no_transaction("make a backup")
-        super().backup(*args, **options)
+    def backup(self, target: Any, *, name: str = "main", **options: Any) -> None:
+        self._require_committed(name, "make a backup")
+        if isinstance(target, Connection) and target.in_transaction:
+            raise sqlite3.OperationalError("destination database is in use")
+        super().backup(target, **options)
 
-    def serialize(self, **options: Any) -> Any:
-        self._require_no_transaction("serialize it")
-        return super().serialize(**options)
+    def serialize(self, *, name: str = "main") -> Any:
+        self._require_committed(name, "serialize it")
+        return super().serialize()
 
     def _refuse(self, *_: object, **__: object) -> NoReturn:
         raise sqlite3.NotSupportedError(f"{WHY}, which does not support this call")
@@ -209,10 +211,11 @@ class Connection(_Base):  # type: ignore[misc]
             self._zoned = names, names & views
         return self._zoned
 
-    def _require_no_transaction(self, action: str) -> None:
-        if self.in_transaction:
+    def _require_committed(self, name: str, action: str) -> None:
+        """The base class sees neither a transaction nor other databases."""
+        if self.in_transaction or name != "main":
             raise sqlite3.NotSupportedError(
-                f"{WHY}, which can {action} only outside a transaction"
+                f"{WHY}, which can {action} only for `main`, outside a transaction"
             )
 
     def _release(self) -> None:
@@ -251,7 +254,7 @@ class Cursor(_BaseCursor):  # type: ignore[misc]
     _rows: Iterator[tuple[Any, ...]] = iter(())
 
     def __next__(self) -> Any:
-        _BaseCursor.fetchone(self)
+        self._require_open()
         row = next(self._rows)
         factory = self.row_factory
         if isinstance(factory, type) and issubclass(factory, sqlite3.Row):
@@ -259,6 +262,7 @@ class Cursor(_BaseCursor):  # type: ignore[misc]
         return factory(self, row) if factory else row
 
     def execute(self, sql: str, parameters: Any = (), /) -> Self:
+        self._require_open()
         connection = self.connection
         self.description = None
         self.rowcount = -1
@@ -281,6 +285,11 @@ class Cursor(_BaseCursor):  # type: ignore[misc]
         return self
 
     def executemany(self, sql: str, rows: Iterable[Any], /) -> Self:
+        self._require_open()
+        if analyze(sql).verb in ("SELECT", "VALUES"):
+            raise sqlite3.ProgrammingError(
+                "executemany() can only execute DML statements."
+            )
         last = self.lastrowid
         counts = [Cursor.execute(self, sql, row).rowcount for row in rows]
         self.rowcount = -1 if -1 in counts else sum(counts)
@@ -288,6 +297,7 @@ class Cursor(_BaseCursor):  # type: ignore[misc]
         return self
 
     def executescript(self, script: str, /) -> Self:
+        self._require_open()
         connection = self.connection
         if connection.autocommit == LEGACY:
             Connection.commit(connection)
@@ -306,6 +316,9 @@ class Cursor(_BaseCursor):  # type: ignore[misc]
 
     def fetchall(self) -> list[Any]:
         return list(self)
+
+    def _require_open(self) -> None:
+        _BaseCursor.fetchone(self)
 
     def _query_in_python(self, verb: str, name: str, sql: str, parameters: Any) -> Self:
         if verb not in QUERIES or self.connection.in_transaction:

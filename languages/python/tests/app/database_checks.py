@@ -71,16 +71,20 @@ def check_virtual_table(path: str) -> dict[str, bool]:
     with closing(sqlite3.connect(path)) as connection, connection:
         connection.execute("INSERT INTO t VALUES (1, 0, 2), (2, 5, 6)")
         bindings = [is_rejected(connection, it) for it in ([], [1, 2], {1}, iter([1]))]
+        cursor = connection.cursor()
+        cursor.close()
+        is_closed = is_rejected(cursor, [1])
         numbered = connection.execute("SELECT ?2, ?, ?1", [1, 2, 3]).fetchall()
     return check_zone(path) | {
         "wrong bindings": all(bindings),
+        "closed cursor": is_closed,
         "numbered bindings": numbered == [(2, 3, 1)],
         "R-tree": query(path, "SELECT a FROM t WHERE low > 1") == 2,
         "function beside an R-tree": query(path, "SELECT twice(2)") == 4,
     }
 
 
-def is_rejected(connection: sqlite3.Connection, parameters: Any) -> bool:
+def is_rejected(connection: Any, parameters: Any) -> bool:
     try:
         connection.execute("SELECT ?", parameters)
     except sqlite3.ProgrammingError:
