@@ -93,9 +93,11 @@ func main() {
 		// A handler has no sockets. Its file's name sorts last, so that it is initialized after the program's own.
 		add(home+"/std/dhow/wasmhttp", root+"/src/dhow/wasmhttp")
 		overlay[entry.Dir+"/zz_dhow.go"] = home + "/handler.go"
+		packages := list(withOverlay(flags), "-deps", settings.Entry)
 		if messages, isBuilt := compile(flags, settings.Entry, "app.wasm"); !isBuilt {
-			giveUp(messages, list(withOverlay(flags), "-deps", settings.Entry))
+			giveUp(messages, packages)
 		}
+		warn(packages, nil)
 	}
 	if len(settings.Include) > 0 {
 		include()
@@ -129,9 +131,11 @@ func programName(p listed) string {
 // buildPrograms repeats a failed build as long as that shows more modules that need their files for Linux.
 func buildPrograms(flags, programs, outputs []string) {
 	plan := resumePlan(slices.Concat(flags, programs))
+	built := make([][]listed, len(programs))
 	for i := 0; i < len(programs); {
 		packages := plan.settle(flags, programs[i])
 		if messages, isBuilt := compile(flags, programs[i], outputs[i]); isBuilt {
+			built[i] = packages
 			i++
 		} else if plan.extend(messages, packages) {
 			i = 0 // All programs get the same variant of a module.
@@ -139,7 +143,7 @@ func buildPrograms(flags, programs, outputs []string) {
 			giveUp(messages, packages)
 		}
 	}
-	plan.reportSkippedLocks()
+	warn(slices.Concat(built...), plan.Adapted)
 	plan.save()
 }
 

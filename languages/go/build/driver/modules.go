@@ -7,7 +7,6 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -31,8 +30,6 @@ type plan struct {
 	Linux set
 	// Adapted has the packages with an overlay, by import path.
 	Adapted map[string]listed
-	// unlocked maps the import paths of libraries to their files for wasip1 that skip a lock.
-	unlocked map[string]string
 }
 
 // originals maps the stand-ins of modules in the module cache to those modules.
@@ -50,7 +47,7 @@ func resumePlan(arguments []string) *plan {
 		text, _ := os.ReadFile(file) // Most are optional.
 		digest.Write(text)
 	}
-	next := &plan{fmt.Sprintf("%x", digest.Sum(nil)), set{}, map[string]listed{}, map[string]string{}}
+	next := &plan{fmt.Sprintf("%x", digest.Sum(nil)), set{}, map[string]listed{}}
 	var last plan
 	if text, err := os.ReadFile(planFile); err == nil && json.Unmarshal(text, &last) == nil && last.Key == next.Key {
 		for _, p := range last.Adapted {
@@ -66,13 +63,6 @@ func resumePlan(arguments []string) *plan {
 
 func (plan *plan) save() {
 	check(os.WriteFile(planFile, must(json.Marshal(plan)), 0o666))
-}
-
-// reportSkippedLocks names the libraries that may pretend to lock, and whose files for Linux cannot be used.
-func (plan *plan) reportSkippedLocks() {
-	for _, path := range slices.Sorted(maps.Keys(plan.unlocked)) {
-		fmt.Fprintf(os.Stderr, "warning: %s locks files on Linux, but not in its %s for wasip1\n", path, plan.unlocked[path])
-	}
 }
 
 // settle adapts packages until their new files import no more that need it, and returns all packages of a program.
@@ -115,13 +105,7 @@ func (plan *plan) adapt(p listed) {
 	case len(p.IgnoredGoFiles) == 0:
 		return
 	default:
-		v := linuxVariant(p.Dir)
-		if !p.Module.Main {
-			v = v.withLocks()
-			if file := v.skippedLock(); file != "" {
-				plan.unlocked[p.ImportPath] = file
-			}
-		}
+		v := variantOf(p)
 		if !plan.Linux[p.Module.Path] && !v.isNeeded() {
 			return
 		}

@@ -96,6 +96,14 @@ func linuxVariant(directory string) (v variant) {
 	return v
 }
 
+// variantOf respects all of the project's own files for wasip1, but not a library's stand-ins for locks.
+func variantOf(p listed) variant {
+	if p.Module.Main {
+		return linuxVariant(p.Dir)
+	}
+	return linuxVariant(p.Dir).withLocks()
+}
+
 // withLocks overrules a library's files for wasip1 that only stand in for files that lock. They were written for runtimes
 // without locks, and often report one that they do not hold.
 func (v variant) withLocks() variant {
@@ -179,17 +187,6 @@ func (v variant) addsSync() bool {
 		}
 	}
 	return false
-}
-
-// skippedLock returns a file for wasip1 that does not lock, although it takes the place of one that does.
-func (v variant) skippedLock() string {
-	locking := names(filter(v.refused, (*source).locks)...)
-	for _, file := range v.kept {
-		if file.conflicts(locking) && !file.locks() {
-			return filepath.Base(file.path)
-		}
-	}
-	return ""
 }
 
 var (

@@ -41,6 +41,8 @@ func TestProjects(t *testing.T) {
 		"main.go":                `package main; import p "example.com/lib"; func main() { println(p.Flag) }`,
 		"probe/v2/main_linux.go": "package main; func main() {}",
 		"cgo/main.go":            `package main; import _ "example.com/lib/c"; func main() {}`,
+		"start/main.go":          "package main; func main() {}",
+		"start/a_linux.go":       "package main; func init() {}",
 		"typo/main_linux.go":     "package main\nfunc main() { typo() }",
 	}.writeTo(t.TempDir())
 	check(os.CopyFS(filepath.Join(project, home), os.DirFS("../../"+home)))
@@ -51,6 +53,7 @@ func TestProjects(t *testing.T) {
 		{"true", `"entry": ".", "commands": ["example.com/lib"]`, "is not one main package"},
 		{"true", `"entry": "./cgo"`, "lib/c needs cgo, which Go does not have for WebAssembly\n      imported by app/cgo\nhint:"},
 		{"true", `"entry": "./typo"`, "typo/main_linux.go:2:15: undefined: typo"},
+		{"true", `"entry": "./start"`, "warning: app/start does not run the `init` of a_linux.go"},
 		{"go work init .", `"entry": "."`, "image/app.wasm"},
 		{"test -e " + planFile, `"entry": "."`, "image/app.wasm"},
 		{"rm go.work; go mod vendor", `"entry": "."`, "image/app.wasm"},
