@@ -1,9 +1,8 @@
-//! The certificate authorities of rustls-platform-verifier.
-
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
-
-pub(crate) fn load() -> Result<Vec<CertificateDer<'static>>, String> {
+/// Returns the certificate authorities of rustls-platform-verifier.
+#[cfg(target_os = "wasi")]
+fn load_roots_of_node() -> Result<Vec<rustls::pki_types::CertificateDer<'static>>, String> {
+    use rustls::pki_types::CertificateDer;
+    use rustls::pki_types::pem::PemObject as _;
     let read = |file: &str| CertificateDer::pem_file_iter(file)?.collect::<Result<Vec<_>, _>>();
     if let Ok(file) = std::env::var("SSL_CERT_FILE") {
         return read(&file).map_err(|err| format!("reading `{file}` (SSL_CERT_FILE): {err}"));

@@ -17,6 +17,12 @@ const NEEDS: &[&str] = &[
 const RECENT: &str = r#"export PATH="$TOOLS/rust-recent/bin:$PATH" CARGO_TARGET_DIR="$CACHE/target""#;
 const HOST: &str = "host.dhow.internal";
 
+/// Enters a project whose lock file rules out the socket2 that the edit of socket2 0.5 needs.
+const CONFLICT: &str = r#"mkdir -p ../conflict/src; cd ../conflict; echo 'fn main() {}' >src/main.rs
+    printf '[app]\nentry = "src/main.rs"\n' >dhow.toml
+    printf '[package]\nname = "conflict"\nedition = "2024"\n[dependencies]\nsocket2 = "=0.6.1"
+        old = { package = "socket2", version = "=0.5.10" }\n' >Cargo.toml"#;
+
 /// Five times the processor time of a build without a cache.
 const COLD_BUILD: Duration = Duration::from_secs(1400);
 
@@ -43,6 +49,7 @@ fn a_tokio_service_behaves_as_natively() {
     if tools::wants_latest() {
         project.run(&format!("{RECENT}; cargo update"));
     }
+    project.run(r#"mkdir cases/migrations; echo "SELECT date('now', 'localtime')" >cases/migrations/1.sql"#);
     let fingerprint = || project.run("find Cargo.* server cases -type f -exec cksum {} + | sort");
     let (before, cluster) = (fingerprint(), project.cluster());
     assert!(project.run("dhow init").contains("3000 (server/src/main.rs:"));
@@ -60,7 +67,11 @@ fn a_tokio_service_behaves_as_natively() {
     assert!(built.status.success(), "{}", text(&built.stderr));
     let again = project.run(&format!("{RECENT}; dhow deploy 2>&1"));
     assert!(!again.contains("   Compiling "), "{again}");
+    assert!(again.contains("1.sql: SQLite's `localtime` is always UTC"), "{again}");
+    assert!(tools::wants_latest() || !again.contains("Dhow's edits of"), "raise `tested` in crates.rs:\n{again}");
     assert_eq!(fingerprint(), before);
+    let refusal = project.run(&format!("{RECENT}; {CONFLICT}; dhow build 2>&1 || true"));
+    assert!(refusal.contains("too old for WASI: socket2@0.6.1\nhint: run `cargo update`"), "{refusal}");
 
     let natively = TcpListener::bind((own_address(&project.path("")), 0)).unwrap().local_addr().unwrap();
     let mut command = project.shell(&project.path(""), r#"echo $$ >pid; exec "$TOOLS/rust-app/server" >log"#);

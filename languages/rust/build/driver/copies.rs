@@ -42,7 +42,7 @@ pub fn make(metadata: &Json, here: &Path) -> Result<Vec<Copy>> {
 }
 
 fn added(change: &Change, here: &Path) -> Result<Option<String>> {
-    let Change::Add(file) = change else { return Ok(None) };
+    let (Change::Add(file) | Change::Include(file)) = change else { return Ok(None) };
     files::read(&here.join("runtime").join(file)).map(Some)
 }
 
@@ -53,9 +53,13 @@ fn copy(source: &Path, folder: &Path, version: &str, edits: &[&Edit], here: &Pat
     }
     for edit in edits {
         for (path, change) in edit.changes {
-            if let Some(text) = added(change, here)? {
-                files::write(&folder.join(path), text)?;
-            } else if !rewrite(&folder.join(path), |text| change.apply(text))? {
+            let file = folder.join(path);
+            let fits = match (change, added(change, here)?) {
+                (Change::Include(_), Some(items)) => rewrite(&file, |text| Some(format!("{text}\n{items}")))?,
+                (_, Some(text)) => files::write(&file, text).map(|()| true)?,
+                (_, None) => rewrite(&file, |text| change.apply(text))?,
+            };
+            if !fits {
                 return Err(edit.misfit(version, path));
             }
         }

@@ -1,6 +1,6 @@
 //! All that the driver knows about particular crates.
 
-use crate::edit::Change::{Add, Append, Begin, Replace};
+use crate::edit::Change::{Add, Append, Begin, Include, Replace};
 use crate::edit::Edit;
 
 /// Versions that fail on WASI, and that `cargo update` replaces with one that works.
@@ -72,6 +72,32 @@ pub const OBSTACLES: &[Obstacle] = &[
     },
 ];
 
+/// A part of a crate that compiles for WASI, but gives wrong values there.
+pub struct Pitfall {
+    pub name: &'static str,
+    /// A word by which the project's own code uses it.
+    pub word: &'static str,
+    /// A call by which another library uses it. Many only name the type, to convert it.
+    pub call: Option<&'static str>,
+    pub message: &'static str,
+}
+
+pub const PITFALLS: &[Pitfall] = &[
+    Pitfall {
+        name: "chrono",
+        word: "Local",
+        call: Some("Local::now("),
+        message: "`chrono::Local` is always UTC, whatever `TZ` says. Use `Utc`, or a zone of chrono-tz",
+    },
+    Pitfall {
+        name: "rusqlite",
+        word: "localtime",
+        call: None,
+        message: "SQLite's `localtime` is always UTC, whatever `TZ` says. Convert the time in Rust, with chrono-tz",
+    },
+];
+
+/// An edit only renames, changes a `cfg`, or inserts a call. Code belongs in `runtime`, where Clippy reads it.
 pub const EDITS: &[Edit] = &[
     Edit {
         name: "tokio",
@@ -93,24 +119,17 @@ pub const EDITS: &[Edit] = &[
         until: "WASI has threads",
         changes: &[
             ("src/runtime/builder.rs", Begin("pub fn new_multi_thread(", "return Self::new_current_thread();")),
-            // Writes to files are mandatory: they must happen even if the runtime ends first.
             (
                 "src/runtime/blocking/pool.rs",
-                Begin(
-                    "fn spawn_task(&self, task: Task, rt:",
-                    "return Ok(if task.mandatory == Mandatory::Mandatory { task.run() } else { rt.spawn(async move { task.run() }); });",
-                ),
+                Begin("fn spawn_task(&self, task: Task, rt:", "return spawn_without_thread(task, rt);"),
             ),
+            ("src/runtime/blocking/pool.rs", Include("pool.rs")),
             ("src/task/blocking.rs", Begin("pub fn block_in_place<", "return f();")),
             (
                 "src/future/block_on.rs",
-                Replace(
-                    "let mut e = ",
-                    "#[cfg(target_os = \"wasi\")] return crate::dhow_blocking::at_once(f); let mut e = ",
-                ),
+                Replace("let mut e = ", "#[cfg(target_os = \"wasi\")] return complete_at_once(f); let mut e = "),
             ),
-            ("src/lib.rs", Append("#[cfg(feature = \"rt\")] mod dhow_blocking;")),
-            ("src/dhow_blocking.rs", Add("blocking.rs")),
+            ("src/future/block_on.rs", Include("blocking.rs")),
         ],
     },
     Edit {
@@ -172,14 +191,7 @@ pub const EDITS: &[Edit] = &[
         tested: "0.8.5",
         reason: "it has no source of certificates on WASI",
         until: "WASI has a trust store",
-        changes: &[(
-            "src/lib.rs",
-            Replace(
-                "=> platform::load_native_certs(),",
-                "=> { #[cfg(not(target_os = \"wasi\"))] return platform::load_native_certs(); \
-                 let mut found = CertificateResult::default(); load_pem_certs(\"/dev/ca-bundle\".as_ref(), &mut found); found }",
-            ),
-        )],
+        changes: &[("src/lib.rs", Include("native_certs.rs"))],
     },
     Edit {
         name: "rustls-native-certs",
@@ -187,13 +199,7 @@ pub const EDITS: &[Edit] = &[
         tested: "0.7.3",
         reason: "it has no source of certificates on WASI",
         until: "libraries have moved to 0.8",
-        changes: &[(
-            "src/lib.rs",
-            Append(
-                "mod platform { use super::*; pub fn load_native_certs() -> Result<Vec<CertificateDer<'static>>, Error> { \
-                 load_pem_certs(\"/dev/ca-bundle\".as_ref()) } }",
-            ),
-        )],
+        changes: &[("src/lib.rs", Include("native_certs_0_7.rs"))],
     },
     Edit {
         name: "rustls-platform-verifier",
@@ -206,11 +212,10 @@ pub const EDITS: &[Edit] = &[
                 "src/verification/others.rs",
                 Replace(
                     "webpki_root_certs::TLS_SERVER_ROOT_CERTS.iter().cloned()",
-                    "crate::dhow_roots::load().map_err(TlsError::General)?",
+                    "load_roots_of_node().map_err(TlsError::General)?",
                 ),
             ),
-            ("src/lib.rs", Append("mod dhow_roots;")),
-            ("src/dhow_roots.rs", Add("roots.rs")),
+            ("src/verification/others.rs", Include("roots.rs")),
         ],
     },
     Edit {
@@ -227,10 +232,7 @@ pub const EDITS: &[Edit] = &[
         tested: "0.5.12",
         reason: "it does not compile for WASI",
         until: "applications have left sqlx 0.8, which needs it",
-        changes: &[(
-            "src/lib.rs",
-            Append("fn home_dir_inner() -> Option<PathBuf> { std::env::var_os(\"HOME\").map(Into::into) }"),
-        )],
+        changes: &[("src/lib.rs", Include("home.rs"))],
     },
     Edit {
         name: "whoami",
@@ -251,13 +253,7 @@ pub const EDITS: &[Edit] = &[
         until: "it does",
         changes: &[
             ("src/lib.rs", Replace("compile_error!(", "const _: &str = (")),
-            (
-                "src/lib.rs",
-                Append(
-                    "mod sys { pub fn get() -> std::io::Result<std::ffi::OsString> { \
-                     std::env::var_os(\"HOSTNAME\").ok_or(std::io::ErrorKind::NotFound.into()) } }",
-                ),
-            ),
+            ("src/lib.rs", Include("hostname.rs")),
         ],
     },
     Edit {
@@ -285,10 +281,10 @@ pub const EDITS: &[Edit] = &[
         tested: "3.27.0",
         reason: "`std::env::temp_dir` panics on WASI",
         until: "that returns a folder",
-        changes: &[(
-            "src/env.rs",
-            Replace("(env::temp_dir)", "(|| env::var_os(\"TMPDIR\").unwrap_or(\"/tmp\".into()).into())"),
-        )],
+        changes: &[
+            ("src/env.rs", Replace("(env::temp_dir)", "(default_temp_dir)")),
+            ("src/env.rs", Include("tempfile.rs")),
+        ],
     },
     Edit {
         name: "tracing-appender",

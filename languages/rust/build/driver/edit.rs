@@ -20,8 +20,10 @@ pub enum Change {
     Replace(&'static str, &'static str),
     /// Inserts a statement for WASI at the start of the block that follows a text, which must occur once.
     Begin(&'static str, &'static str),
-    /// Appends an item for WASI.
+    /// Appends a `mod` or a `use` for WASI.
     Append(&'static str),
+    /// Appends the items of a file in `runtime`, which have their own `cfg`.
+    Include(&'static str),
     /// Creates the file from one in `runtime`.
     Add(&'static str),
 }
@@ -34,25 +36,35 @@ impl Edit {
         self.name == name && is_within(version, self.versions)
     }
 
+    pub fn is_newer_than_tested(&self, version: &str) -> bool {
+        numbers(version) > numbers(self.tested)
+    }
+
     pub fn misfit(&self, version: &str, path: &str) -> String {
-        let Self { name, tested, reason, until, .. } = self;
-        let series = |version| match numbers(version) {
-            [0, minor, _] => [0, minor],
-            [major, ..] => [major, 0],
-        };
-        let hint = match series(version) == series(tested) {
-            true => format!("run `cargo update {name}@{version} --precise {tested}`"),
-            false => format!("change your dependencies so that they use {name} {tested}"),
-        };
+        let Self { name, reason, until, .. } = self;
+        let hint = self.way_to_tested(version);
         format!(
             "Dhow's edit of `{path}` does not fit {name} {version}\nnote: the edit exists because {reason}, until \
              {until}\nhint: {hint}"
         )
     }
+
+    /// Returns the instruction that replaces a version with the tested one.
+    pub fn way_to_tested(&self, version: &str) -> String {
+        let Self { name, tested, .. } = self;
+        let series = |version| match numbers(version) {
+            [0, minor, _] => [0, minor],
+            [major, ..] => [major, 0],
+        };
+        match series(version) == series(tested) {
+            true => format!("run `cargo update {name}@{version} --precise {tested}`"),
+            false => format!("change your dependencies so that they use {name} {tested}"),
+        }
+    }
 }
 
 impl Change {
-    /// Returns `None` if it does not fit.
+    /// Returns `None` if it does not fit, or needs a file of `runtime`.
     pub fn apply(&self, text: &str) -> Option<String> {
         match *self {
             Self::Replace(old, new) => text.contains(old).then(|| text.replace(old, new)),
@@ -62,7 +74,7 @@ impl Change {
                 Some(format!("{before} {WASI} {statement}{after}"))
             }
             Self::Append(item) => Some(format!("{text}\n{WASI} {item}\n")),
-            Self::Add(_) => None,
+            Self::Include(_) | Self::Add(_) => None,
         }
     }
 }

@@ -10,6 +10,7 @@ mod crates;
 mod edit;
 mod files;
 mod json;
+mod pitfalls;
 mod plan;
 
 use cargo::Cargo;
@@ -53,8 +54,12 @@ fn run() -> Result {
 
     let copies = copies::make(&metadata, &here)?;
     cargo.patch(&copies)?;
-    let used = cargo.tree(&programs)?;
-    for warning in plan::check(&used, &copies)? {
+    let used = cargo.tree(&programs).or_else(|failure| {
+        // An edit can require a version that an old lock file rules out. Then the list of used crates is unknown.
+        let locked = metadata["packages"].items().iter().map(|it| (it["name"].text(), it["version"].text()));
+        plan::check_age(locked).and(Err(failure))
+    })?;
+    for warning in [plan::check(&used, &copies)?, pitfalls::find(&metadata, &used)?].concat() {
         eprintln!("warning: {warning}");
     }
     let clang = clang::find(&used)?;

@@ -2,17 +2,24 @@
 
 use crate::Result;
 use crate::copies::Copy;
-use crate::crates::{OBSTACLES, OUTDATED};
+use crate::crates::{EDITS, OBSTACLES, OUTDATED};
 use crate::edit::is_within;
 use std::collections::BTreeSet;
 
 /// A crate in the program.
 pub struct Used {
     pub name: String,
-    version: String,
+    pub version: String,
     features: Vec<String>,
     /// The crates through which the program first reaches it, for messages.
     chain: String,
+}
+
+impl Used {
+    /// Returns the crate that depends on it. A crate with several is listed for each.
+    pub fn dependent(&self) -> Option<&str> {
+        self.chain.rsplit(" > ").nth(1)
+    }
 }
 
 /// Reads lines of the form `DEPTH|FEATURES|NAME vVERSION`.
@@ -30,20 +37,26 @@ pub fn parse_tree(text: &str) -> Vec<Used> {
     lines.collect()
 }
 
+/// Refuses the names and versions that are too old.
+pub fn check_age<'a>(crates: impl Iterator<Item = (&'a str, &'a str)>) -> Result {
+    let is_outdated = |(name, version): &(&str, &str)| {
+        OUTDATED.iter().any(|(known, range)| known == name && is_within(version, range))
+    };
+    let outdated: BTreeSet<_> = crates.filter(is_outdated).map(|(name, version)| format!("{name}@{version}")).collect();
+    if outdated.is_empty() {
+        return Ok(());
+    }
+    // An update of only these can change nothing, because other locked crates hold them back.
+    let list = Vec::from_iter(outdated).join(" ");
+    Err(format!(
+        "Cargo.lock has versions that are too old for WASI: {list}\nhint: run `cargo update`. If this error remains, a \
+         requirement in Cargo.toml holds them back"
+    ))
+}
+
 /// Refuses what is known to fail, and returns warnings.
 pub fn check(used: &[Used], copies: &[Copy]) -> Result<Vec<String>> {
-    let is_outdated =
-        |it: &&Used| OUTDATED.iter().any(|(name, range)| it.name == *name && is_within(&it.version, range));
-    let outdated: BTreeSet<_> =
-        used.iter().filter(is_outdated).map(|it| format!("{}@{}", it.name, it.version)).collect();
-    if !outdated.is_empty() {
-        // An update of only these can change nothing, because other locked crates hold them back.
-        let list = Vec::from_iter(outdated).join(" ");
-        return Err(format!(
-            "Cargo.lock has versions that are too old for WASI: {list}\nhint: run `cargo update`. If this \
-             error remains, a requirement in Cargo.toml holds them back"
-        ));
-    }
+    check_age(used.iter().map(|it| (it.name.as_str(), it.version.as_str())))?;
     let mut warnings = Vec::new();
     for obstacle in OBSTACLES {
         let has = |it: &Used, term: &str| {
@@ -69,7 +82,17 @@ pub fn check(used: &[Used], copies: &[Copy]) -> Result<Vec<String>> {
             _ => {}
         }
     }
+    warnings.extend(copies.iter().filter_map(|copy| untested(copy, used)));
     Ok(warnings)
+}
+
+/// Warns about an edited crate of the program that is newer than the tested one. That an edit fits proves little.
+fn untested(Copy { name, version, .. }: &Copy, used: &[Used]) -> Option<String> {
+    used.iter().find(|it| it.name == *name && it.version == *version)?;
+    let edit = EDITS.iter().find(|it| it.applies_to(name, version) && it.is_newer_than_tested(version))?;
+    let tested = edit.tested;
+    let hint = edit.way_to_tested(version);
+    Some(format!("Dhow's edits of {name} are tested up to {tested}, and this is {version}. If it misbehaves, {hint}"))
 }
 
 /// Turns a registry's crate into a local one in a lock file, so that its dependencies keep their versions.
@@ -101,10 +124,12 @@ mod tests {
     #[test]
     fn a_known_obstacle_gets_one_instruction() {
         let copy = |version: &str, folder| Copy { name: "tokio".into(), version: version.into(), folder };
-        let copies = [copy("1.51.0", Ok("a".into())), copy("1.100.0", Err("misfit".into()))];
+        let copies =
+            [copy("1.51.0", Ok("a".into())), copy("1.99.0", Ok("b".into())), copy("1.100.0", Err("misfit".into()))];
         for (tree, expected) in [
             ("1|net|tokio v1.51.0 (/a b)\n2||mio v1.2.0\n1|bundled|libsqlite3-sys v0.30.1", "Ok([])"),
             ("1||tokio v1.9.0\n2||mio v1.0.3\n1||tokio v1.9.0 (*)", "WASI: mio@1.0.3 tokio@1.9.0\\nhint"),
+            ("1||tokio v1.99.0\n1||tokio v1.99.0 (*)", "`cargo update tokio@1.99.0 --precise 1."),
             ("1||tokio v1.100.0", "Err(\"misfit"),
             ("1||tokio v1.52.0 (/fork)", "Err(\"Dhow cannot edit"),
             ("1||a v1.0.0\n1||b v1.0.0\n2||openssl-sys v0.9.1", "Err(\"app > b > openssl-sys 0.9.1: "),
