@@ -1,5 +1,6 @@
 //! Go, whose adapter is an overlay of the standard library.
 
+mod modules;
 mod programs;
 mod recipe;
 mod sources;
@@ -24,7 +25,9 @@ pub(crate) static LANGUAGE: Language = Language {
     },
     libraries: Some(Libraries {
         table: include_str!("libraries.toml"),
-        direct: |read| Ok(read("go.mod").and_then(|text| dependencies(&text)).unwrap_or_default()),
+        direct: |read| Ok(modules::direct(read)),
+        graph: modules::graph,
+        listing: Some(modules::LIST),
         are_linked: |_| true,
     }),
     applications: Some(Applications {
@@ -45,21 +48,3 @@ pub(crate) static LANGUAGE: Language = Language {
         variant: None,
     }),
 };
-
-fn dependencies(text: &str) -> Option<Vec<String>> {
-    let (mut modules, mut is_in_block) = (Vec::new(), false);
-    for line in text.lines().filter(|line| !line.contains("// indirect")) {
-        match line.split("//").next()?.split_whitespace().collect::<Vec<_>>()[..] {
-            ["require", "("] => is_in_block = true,
-            [")"] => is_in_block = false,
-            ["require", module, _] => modules.push(module),
-            [module, _] if is_in_block => modules.push(module),
-            _ => {}
-        }
-    }
-    let without_major = |module: &str| match module.rsplit_once("/v") {
-        Some((path, major)) if major.parse::<u32>().is_ok() => path.to_owned(),
-        _ => module.to_owned(),
-    };
-    Some(modules.into_iter().map(without_major).collect())
-}

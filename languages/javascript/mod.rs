@@ -1,5 +1,6 @@
 //! JavaScript and TypeScript, as handlers whose adapter provides the web platform's APIs. `server` has programs for Node.js.
 
+mod locks;
 mod recipe;
 mod server;
 mod sources;
@@ -31,6 +32,8 @@ pub(crate) static LANGUAGE: Language = Language {
     libraries: Some(Libraries {
         table: include_str!("libraries.toml"),
         direct: dependencies,
+        graph: locks::graph,
+        listing: None,
         are_linked: has_compiler,
     }),
     applications: Some(Applications { variant: Some(&server::LANGUAGE), ..HANDLERS }),

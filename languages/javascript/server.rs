@@ -19,6 +19,8 @@ pub(super) static LANGUAGE: Language = Language {
     libraries: Some(Libraries {
         table: include_str!("server/libraries.toml"),
         direct: super::dependencies,
+        graph: super::locks::graph,
+        listing: None,
         are_linked: |_| false,
     }),
     applications: Some(Applications {

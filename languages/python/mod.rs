@@ -1,5 +1,7 @@
 //! Python, whose adapter serves WSGI and ASGI applications as handlers, and runs commands such as uvicorn.
 
+mod locks;
+mod markers;
 pub(crate) mod packing;
 mod pathlib;
 mod recipe;
@@ -45,8 +47,13 @@ static COMMANDS: Language = Language {
     ..Language::new("Python", templates::TEMPLATES)
 };
 
-const LIBRARIES: Libraries =
-    Libraries { table: include_str!("libraries.toml"), direct: dependencies, are_linked: |_| true };
+const LIBRARIES: Libraries = Libraries {
+    table: include_str!("libraries.toml"),
+    direct: dependencies,
+    graph: locks::graph,
+    listing: None,
+    are_linked: |_| true,
+};
 
 const HANDLERS: Applications = Applications {
     rules: concat!(include_str!("doctor.toml"), include_str!("doctor-shared.toml")),

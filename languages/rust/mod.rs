@@ -1,5 +1,6 @@
 //! Rust, which Cargo builds for WASI. For an application, a driver first edits copies of tokio and a few other crates.
 
+mod crates;
 mod program;
 mod programs;
 mod recipe;
@@ -9,7 +10,6 @@ mod templates;
 use crate::libraries::Libraries;
 use crate::tools::{Tool, Toolchain};
 use crate::{Applications, Language};
-use toml::Value;
 
 pub use recipe::CARGO;
 
@@ -29,7 +29,9 @@ pub(crate) static LANGUAGE: Language = Language {
     },
     libraries: Some(Libraries {
         table: include_str!("libraries.toml"),
-        direct: |read| Ok(read("Cargo.toml").and_then(|text| dependencies(&text)).unwrap_or_default()),
+        direct: |read| Ok(crates::direct(read)),
+        graph: crates::graph,
+        listing: None,
         are_linked: |_| true,
     }),
     applications: Some(Applications {
@@ -65,13 +67,4 @@ fn rust_target(target: &str) -> Tool {
         check: format!("test -d \"$(rustc --print target-libdir --target {target})\""),
         install: format!("rustup target add {target}"),
     }
-}
-
-fn dependencies(text: &str) -> Option<Vec<String>> {
-    let manifest = Value::Table(toml::from_str(text).ok()?);
-    let targets = manifest.get("target").and_then(Value::as_table).into_iter().flatten();
-    let for_wasm = targets.filter(|(cfg, _)| (cfg.contains("wasm") || cfg.contains("wasi")) && !cfg.contains("not("));
-    let sections = [&manifest].into_iter().chain(for_wasm.map(|(_, section)| section));
-    let listed = sections.filter_map(|section| section.get("dependencies")?.as_table()).flatten();
-    Some(listed.map(|(key, entry)| entry.get("package").and_then(Value::as_str).unwrap_or(key).to_owned()).collect())
 }

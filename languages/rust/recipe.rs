@@ -87,10 +87,22 @@ fn application(App { entry, commands, include }: &App, build: &Build, profile: &
     recipe.selector = (!include.is_empty()).then_some(Function(selection::included));
     recipe.timeout = APPLICATION_TIMEOUT;
     recipe.tools = Tool::of_command(CARGO_BUILD);
+    recipe.tools.push(recent_rust());
     let text = json!({"entry": entry, "commands": commands, "include": include, "profile": shlex::split(profile)});
     let embedded = FILES.into_iter().flatten().map(|it| File { path: it.path, text: it.text.to_owned() });
     recipe.files = embedded.chain([File { path: "rust/settings.json", text: text.to_string() }]).collect();
     Ok(recipe)
+}
+
+/// The version that `build.sh` demands. rustup applies the folder's `rust-toolchain.toml`, unless it has an override.
+fn recent_rust() -> Tool {
+    Tool {
+        name: "Rust 1.100 or newer".to_owned(),
+        check: "test \"$(rustc --version | cut -d. -f2)\" -ge 100".to_owned(),
+        install: "rustup toolchain install 1.100.0 --target wasm32-wasip2 && rustup override set 1.100.0  # takes \
+                  precedence over rust-toolchain.toml"
+            .to_owned(),
+    }
 }
 
 fn cargo_artifacts(messages: &str, directory: &Path) -> Vec<PathBuf> {

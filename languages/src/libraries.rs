@@ -1,8 +1,19 @@
 //! The libraries that are known to work or fail, and the check of a project against them.
 
+mod graph;
+
 use crate::recipe::Read;
 use crate::{ALL, Language};
 use serde::Deserialize;
+
+pub(crate) use graph::{Graph, Need};
+pub use graph::{Obstacle, obstacles};
+
+/// The name under which [`obstacles`] reads the output of [`listing_command`].
+pub const LISTING: &str = "<listing>";
+
+/// Declared dependencies, each with its row if it has one.
+pub type Declared = Vec<(String, Option<Library>)>;
 
 /// What is known about a language's libraries.
 pub(crate) struct Libraries {
@@ -10,6 +21,10 @@ pub(crate) struct Libraries {
     pub(crate) table: &'static str,
     /// Returns the names of the declared dependencies.
     pub(crate) direct: fn(Read<'_>) -> Result<Vec<String>, String>,
+    /// Reads the lock file.
+    pub(crate) graph: fn(Read<'_>) -> Graph,
+    /// A shell command that prints what the lock file does not say.
+    pub(crate) listing: Option<&'static str>,
     /// Whether the dependencies of a component with its own build become a part of its program.
     pub(crate) are_linked: fn(Read<'_>) -> bool,
 }
@@ -44,13 +59,18 @@ struct Rows {
     library: Vec<Library>,
 }
 
-/// Returns the direct dependencies of a component with its own build, each with its row if it has one.
-pub fn check(read: Read<'_>) -> Vec<(String, Option<Library>)> {
+/// Returns the direct dependencies of a component with its own build, for each of its languages.
+pub fn check(read: Read<'_>) -> Vec<(&'static Language, Declared)> {
     let others = ALL.iter().copied().filter(|language| language.applications.is_none());
     let languages = others.chain(Language::adoptable().map(|(language, _)| language));
     let linked = languages.filter(|language| language.libraries.as_ref().is_some_and(|it| (it.are_linked)(read)));
     // The build reports an invalid file.
-    linked.flat_map(|language| look_up(language, direct(language, read).unwrap_or_default())).collect()
+    linked.map(|language| (language, look_up(language, direct(language, read).unwrap_or_default()))).collect()
+}
+
+/// Returns the command with which the language's own tool lists a project's dependencies, if that is needed.
+pub fn listing_command(language: &Language) -> Option<&'static str> {
+    language.libraries.as_ref()?.listing
 }
 
 /// Returns the names of the declared dependencies.
@@ -64,7 +84,7 @@ fn rows(table: &str) -> Vec<Library> {
 }
 
 /// Gives each name its row, if it has one.
-pub fn look_up(language: &Language, names: impl IntoIterator<Item = String>) -> Vec<(String, Option<Library>)> {
+pub fn look_up(language: &Language, names: impl IntoIterator<Item = String>) -> Declared {
     let rows = rows(language.libraries.as_ref().map_or("", |it| it.table));
     let row = |name: &str| rows.iter().find(|row| row.names.iter().any(|known| normalize(known) == normalize(name)));
     names.into_iter().map(|name| (name.clone(), row(&name).cloned())).collect()
@@ -101,7 +121,8 @@ mod tests {
             ),
         ] {
             let found = check(&|path| (path == file).then(|| text.to_owned()));
-            assert_eq!(found.into_iter().map(|(name, _)| name).collect::<Vec<_>>().join(" "), expected, "{text}");
+            let names = found.into_iter().flat_map(|(_, rows)| rows).map(|(name, _)| name);
+            assert_eq!(names.collect::<Vec<_>>().join(" "), expected, "{text}");
         }
     }
 

@@ -21,11 +21,13 @@ import tomllib
 sys.path.append(os.path.dirname(__file__))
 sys.dont_write_bytecode = True
 
-from dhow_build import packages, tools
-from dhow_build.system import BUILD, Failure, read
+from dhow_build import packages, rust, tools
+from dhow_build.system import BUILD, Failure, read, say
 
 # The only part of the project that code can read during the build.
 STAGE = BUILD / "stage"
+# The exit code by which `dhow doctor` tells a missing tool from a failure.
+MISSING_TOOL = 127
 
 
 def main() -> None:
@@ -78,6 +80,9 @@ def componentize(worlds: list[str]) -> None:
     if problem := read(STAGE / "problem.txt"):
         # The cause may pass, as with a failed download.
         packages.STAMP.unlink()
+        if rust.NEEDS_RUST in problem:
+            say(f"error: {problem}")
+            sys.exit(MISSING_TOOL)
         raise Failure(problem)
     sys.stderr.buffer.write(done.stderr)
     if done.returncode:

@@ -5,7 +5,7 @@ use super::image::Image;
 use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS, selection};
 use crate::verbs::develop::site;
 use crate::{output, signals};
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, bail};
 use dhow_cli_core::project::ignore::Rules;
 use dhow_image::SpinApp;
 use dhow_languages::packing::{Packer, Packing, is_hidden};
@@ -25,6 +25,24 @@ const REMINDER: Duration = Duration::from_secs(60);
 
 /// The folders that are searched for a result whose location is not given.
 const USUAL_OUTPUTS: [&str; 3] = ["dist", "build", "."];
+
+/// The exit code of a shell that cannot find a program. A build driver that lacks a tool uses it too.
+const EXIT_MISSING_TOOL: i32 = 127;
+
+/// The failure of a build's command.
+#[derive(Debug)]
+pub(crate) struct CommandFailed {
+    message: String,
+    pub(crate) lacks_tool: bool,
+}
+
+impl std::fmt::Display for CommandFailed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for CommandFailed {}
 
 /// Kills a command with all its children when it is dropped.
 struct ProcessGroup(Pid);
@@ -269,13 +287,19 @@ async fn run(component: &Component, step: &Step, stdout: Stdio) -> anyhow::Resul
             message.push_str(&format!("\nhint: {} is missing: {}", tool.name, tool.install));
         }
     }
-    Err(anyhow!(message))
+    Err(CommandFailed { message, lacks_tool: status.code() == Some(EXIT_MISSING_TOOL) }.into())
 }
 
 /// Checks a tool in a component's folder, where files such as `rust-toolchain.toml` apply.
 pub(crate) async fn is_installed(tool: &Tool, directory: &Path) -> bool {
     let status = shell(directory, &tool.check).stdout(Stdio::null()).stderr(Stdio::null()).status().await;
     status.is_ok_and(|status| status.success())
+}
+
+/// Returns the output of a shell command, if it succeeds.
+pub(crate) async fn output_of(command: &str, directory: &Path) -> Option<String> {
+    let ran = shell(directory, command).kill_on_drop(true).output().await.ok()?;
+    ran.status.success().then(|| String::from_utf8_lossy(&ran.stdout).into_owned())
 }
 
 /// Finds the result of a build. `messages` is the output of a compiler that reports it, if it ran.

@@ -38,6 +38,10 @@ LINK = "--shared --experimental-pic --unresolved-symbols=import-dynamic --no-exp
 PROFILE = {"CODEGEN_UNITS": "4", "LTO": "off", "OPT_LEVEL": "2", "STRIP": "true"}
 TOO_OLD = re.compile(r"is newer than PyO3's maximum supported version")
 # Older releases of PyO3 use `std::os::wasi`, which is stable only for WASI 0.1.
+NEEDS_RUST = (
+    "is written in Rust. Install Rust from https://rustup.rs, and run "
+    f"`rustup target add {TARGET}`"
+)
 NEEDS_WASI_FEATURE = "unstable library feature `wasip2`"
 WRAPPER = """#!/bin/sh
 [ "$3" = pyo3 ] || exec "$@"
@@ -62,10 +66,7 @@ def extensions(item: Package, modules: list[str]) -> Path:
             "is written in Rust, and its source distribution is not available"
         )
     if not (rust := version()):
-        raise Failure(
-            "is written in Rust. Install Rust from https://rustup.rs, and run "
-            f"`rustup target add {TARGET}`"
-        )
+        raise Failure(NEEDS_RUST)
     archive = download(item.source, item.hashes)
     key = digest(archive.name, rust, modules, PYO3, LINK, PROFILE)
     result = CACHE / f"{item.name}-{item.version}-{key}"

@@ -43,6 +43,20 @@ pub const OBSTACLES: &[Obstacle] = &[
         message: "OpenSSL does not build for WASI\nhint: in Cargo.toml, select that dependency's feature for rustls in place of native-tls",
     },
     Obstacle {
+        name: "actix-server",
+        versions: "0..3",
+        features: &[],
+        is_fatal: true,
+        message: "it needs threads, and does not build for WASI\nhint: use axum",
+    },
+    Obstacle {
+        name: "polling",
+        versions: "0..3.13",
+        features: &[],
+        is_fatal: true,
+        message: "it does not build for WASI\nhint: turn off the feature that brings it, or use tokio in place of async-std or smol",
+    },
+    Obstacle {
         name: "libsqlite3-sys",
         versions: "0..",
         features: &["!bundled"],

@@ -25,6 +25,9 @@ const HERE: &str = ".dhow/rust";
 const IMAGE: &str = ".dhow/image";
 const TARGET: &str = "wasm32-wasip2";
 
+/// The exit code by which `dhow doctor` tells a missing tool from a failure.
+const MISSING_TOOL: i32 = 127;
+
 /// A binary target of the workspace.
 struct Program<'a> {
     package: &'a str,
@@ -62,7 +65,10 @@ fn run() -> Result {
     for warning in [plan::check(&used, &copies)?, pitfalls::find(&metadata, &used)?].concat() {
         eprintln!("warning: {warning}");
     }
-    let clang = clang::find(&used)?;
+    let clang = clang::find(&used).unwrap_or_else(|message| {
+        eprintln!("error: {message}");
+        std::process::exit(MISSING_TOOL)
+    });
     let profile: Vec<_> = settings["profile"].items().iter().map(Json::text).collect();
     let built = cargo.build(&programs, &profile, clang)?;
     pack(&programs, &built, !settings["include"].items().is_empty())

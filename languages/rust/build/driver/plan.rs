@@ -56,7 +56,7 @@ pub fn check_age<'a>(crates: impl Iterator<Item = (&'a str, &'a str)>) -> Result
 
 /// Refuses what is known to fail, and returns warnings.
 pub fn check(used: &[Used], copies: &[Copy]) -> Result<Vec<String>> {
-    check_age(used.iter().map(|it| (it.name.as_str(), it.version.as_str())))?;
+    let mut errors = Vec::from_iter(check_age(used.iter().map(|it| (it.name.as_str(), it.version.as_str()))).err());
     let mut warnings = Vec::new();
     for obstacle in OBSTACLES {
         let has = |it: &Used, term: &str| {
@@ -66,9 +66,13 @@ pub fn check(used: &[Used], copies: &[Copy]) -> Result<Vec<String>> {
         let Some(found) = named.find(|it| obstacle.features.iter().all(|term| has(it, term))) else { continue };
         let message = format!("{} {}: {}", found.chain, found.version, obstacle.message);
         if obstacle.is_fatal {
-            return Err(message);
+            errors.push(message);
+        } else {
+            warnings.push(message);
         }
-        warnings.push(message);
+    }
+    if !errors.is_empty() {
+        return Err(errors.join("\nerror: "));
     }
     for Used { name, version, .. } in used {
         match copies.iter().find(|it| it.name == *name && it.version == *version) {
@@ -133,6 +137,7 @@ mod tests {
             ("1||tokio v1.100.0", "Err(\"misfit"),
             ("1||tokio v1.52.0 (/fork)", "Err(\"Dhow cannot edit"),
             ("1||a v1.0.0\n1||b v1.0.0\n2||openssl-sys v0.9.1", "Err(\"app > b > openssl-sys 0.9.1: "),
+            ("1||mio v1.0.3\n1||a v1.0.0\n2||polling v3.12.0", "them back\\nerror: app > a > polling 3.12.0: "),
             ("1|default|libsqlite3-sys v0.30.1", "`bundled`"),
             ("1||sqlx-sqlite v0.8.6", "Ok([\"app > sqlx-sqlite"),
         ] {

@@ -1,5 +1,6 @@
 //! `dhow doctor`: builds a project, starts it in a sandbox, and reports what it saw.
 
+mod dependencies;
 mod files;
 mod sandbox;
 
@@ -16,7 +17,6 @@ use dhow_cli_core::project::ignore::Rules;
 use dhow_cli_core::project::objects::{self, Images};
 use dhow_cli_core::project::recipe;
 use dhow_cli_core::yaml;
-use dhow_languages::libraries::{self, Status};
 use dhow_languages::recipe::{Profile, SETTINGS};
 use dhow_languages::templates::adapters;
 use dhow_languages::tools::Tool;
@@ -107,20 +107,29 @@ async fn check(
         }
     }
     // Mistakes that need no build are reported first.
-    project.manifests()?;
-    let mut built = Vec::new();
+    saved_manifests(&project, &manifests)?;
+    let mut buildable = Vec::new();
     for component @ Component { name, directory, recipe } in &project.components {
-        let missing = report_tools(name, &recipe.tools(), directory).await;
+        let has_tools = report_tools(name, &recipe.tools(), directory).await == 0;
         report_adapters(directory);
-        report_libraries(directory, report)?;
-        if missing > 0 {
-            report.add(Level::Change, "install the missing tools. Nothing was built");
-            continue;
+        dependencies::report(directory, has_tools, report).await?;
+        match has_tools {
+            true => buildable.push(component),
+            false => report.add(Level::Change, "install the missing tools. Nothing was built"),
+        }
+    }
+    let mut built = Vec::new();
+    for component in buildable {
+        if project.components.len() > 1 {
+            output::line(&component.name);
         }
         match build::build(component).await {
             Ok(image) => {
                 report.add(Level::Ok, "builds");
                 built.push((files::program(component, &image), image));
+            }
+            Err(err) if err.downcast_ref::<build::CommandFailed>().is_some_and(|it| it.lacks_tool) => {
+                report.add(Level::Change, format!("its build lacks a tool; see the output above\n{err:#}"));
             }
             Err(err) => report.add(Level::Fails, format!("does not build; see the output above\n{err:#}")),
         }
@@ -149,7 +158,7 @@ async fn observe(
     let images: Images = programs.iter().map(|it| (it.name.clone(), it.image.clone())).collect();
     let mut may_write = args.fix;
     loop {
-        let manifests = [unsaved, &project.manifests()?].concat();
+        let manifests = [unsaved, &saved_manifests(project, unsaved)?].concat();
         let plan = Plan::new(&objects::plan(manifests, &images).objects, programs);
         let seen = sandbox.run(&plan).await?;
         let fix = Fix::new(&files::manifests(project)?, &seen, programs);
@@ -186,6 +195,13 @@ fn report_fix(fix: &Fix, report: &mut Report) {
     fix.left.iter().for_each(|instructions| report.add(Level::Note, instructions));
 }
 
+/// A `k8s` folder without manifests is no mistake if `dhow init` would add them.
+fn saved_manifests(project: &Project, unsaved: &[Tree]) -> anyhow::Result<Vec<Tree>> {
+    let mut directories = project.manifest_directories();
+    directories.retain(|directory| application::has_manifests(directory));
+    if unsaved.is_empty() { project.manifests() } else { crate::kube::manifests(&directories) }
+}
+
 /// Returns the component and adds the manifests that `dhow init` would create, without writing them.
 fn adopt(directory: PathBuf, adoption: &Adoption, manifests: &mut Vec<Tree>) -> anyhow::Result<Component> {
     let read = |file: &str| {
@@ -194,7 +210,7 @@ fn adopt(directory: PathBuf, adoption: &Adoption, manifests: &mut Vec<Tree>) -> 
     let mut recipe = recipe::detect(&read, Profile::Development)?.expect("settings make a component");
     // Otherwise npm writes a lock file.
     recipe.setup.iter_mut().for_each(|it| it.step.env.push(("npm_config_save".to_owned(), "false".to_owned())));
-    for file in adoption.manifests.iter().filter(|_| !directory.join(MANIFESTS).is_dir()) {
+    for file in adoption.manifests.iter().filter(|_| !application::has_manifests(&directory.join(MANIFESTS))) {
         manifests.extend(yaml::read(&file.text)?);
     }
     Ok(Component { name: recipe.name.clone().unwrap_or_default(), directory, recipe })
@@ -255,28 +271,4 @@ fn report_adapters(directory: &Path) {
         }
         Err(err) => output::line(format!("  warning  {err}")),
     }
-}
-
-/// A start may not reach the code that uses a library, so one that fails leaves an application's verdict open.
-fn report_libraries(directory: &Path, report: &mut Report) -> anyhow::Result<()> {
-    let own = application::examine(directory, |it| (it.is_adopted || it.needs_adapter()).then(|| it.libraries()))?;
-    let (rows, level) = match own {
-        Ok(Some(rows)) => (rows, Level::Unchecked),
-        _ => (libraries::check(&|file| project::read(directory, file)), Level::Note),
-    };
-    let (mut working, mut untested) = (Vec::new(), Vec::new());
-    for (name, row) in rows {
-        match row.map(|row| (row.status, row.note)) {
-            None => untested.push(name),
-            Some((Status::Works, _)) => working.push(name),
-            Some((Status::Change, note)) => report.add(Level::Note, format!("{name} needs a change. {note}")),
-            Some((Status::Fails, note)) => report.add(level, format!("{name} does not work. {note}")),
-        }
-    }
-    for (label, names) in [("ok", working), ("untested", untested)] {
-        if !names.is_empty() {
-            output::line(format!("  {label:<8} libraries: {}", names.join(", ")));
-        }
-    }
-    Ok(())
 }
