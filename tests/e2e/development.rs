@@ -301,6 +301,39 @@ fn each_deployment_runs_its_migration_before_it_changes_a_workload() {
 }
 
 #[test]
+fn init_translates_a_dockerfile_without_running_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let dockerfile = "FROM a\nRUN touch ran\nCOPY . /src\nCOPY web /web\nCOPY daemon /bin/\nEXPOSE 81\nVOLUME /data\n\
+        CMD [\"daemon\", \"-v\"]";
+    let main = "package main\nfunc main() {}\n";
+    let files = [
+        ("go.mod", "module shop\n"),
+        ("apps/client/main.go", main),
+        ("apps/daemon/main.go", main),
+        ("web/a.css", ""),
+        ("docker/Dockerfile", dockerfile),
+        ("k8s/chart/values.yaml", ""),
+        ("dhow.toml", "name = 'My Shop: #1'\napp.entry = './apps/daemon'"),
+    ];
+    let folder = Folder::new(dir.path(), &files);
+    std::fs::write(dir.path().join("outside"), "").unwrap();
+    std::os::unix::fs::symlink(dir.path().join("outside"), folder.0.join("web/b.css")).unwrap();
+    let (has_adopted, output) = folder.run(None, &["init"]);
+    assert!(!has_adopted && output.contains("`name` in dhow.toml is invalid"), "{output}");
+
+    std::fs::remove_file(folder.0.join("dhow.toml")).unwrap();
+    let (has_adopted, output) = folder.run(None, &["init"]);
+    assert!(has_adopted && output.contains("docker/Dockerfile:2  RUN touch ran"), "{output}");
+    assert!(!folder.0.join("ran").exists());
+    let read = |file: &str| std::fs::read_to_string(folder.0.join(file)).unwrap();
+    assert!(read("dhow.toml").contains("entry = \"./apps/daemon\"\ninclude = [\"web/a.css\"]\n"), "{output}");
+    let deployment = read("k8s/deployment.yaml");
+    for line in ["args: [\"-v\"]", "containerPort: 81", "mountPath: /data,"] {
+        assert!(deployment.contains(line), "{deployment}");
+    }
+}
+
+#[test]
 fn init_overwrites_nothing_and_doctor_asks_for_it() {
     let dir = tempfile::tempdir().unwrap();
     let folder =

@@ -1,6 +1,6 @@
 //! Lists a folder's files, so that an existing application in it can be recognized.
 
-use super::{MANIFESTS, read, with_gitignore};
+use super::{read, with_gitignore};
 use crate::kube;
 use dhow_cli_core::application::{self, Application, Host, Unrecognized};
 use dhow_cli_core::project::ignore::Rules;
@@ -28,9 +28,9 @@ pub(crate) fn needs_adapter(directory: &Path) -> bool {
     matches!(examine_with(directory, &|_| None, |found| found.needs_adapter()), Ok(Ok(true)))
 }
 
-/// Checks for manifests that `dhow deploy` applies. Those in subfolders, such as a chart's, do not count.
+/// Checks a folder for manifests that `dhow deploy` applies. Those in subfolders, such as a chart's, do not count.
 pub(crate) fn has_manifests(directory: &Path) -> bool {
-    let entries = directory.join(MANIFESTS).read_dir();
+    let entries = directory.read_dir();
     entries.is_ok_and(|entries| entries.flatten().any(|entry| kube::is_manifest(&entry.path())))
 }
 

@@ -32,8 +32,7 @@ impl Application<'_> {
         let entry = self.entry.as_ref()?;
         let mut report = Report::default();
         let (folders, mounts) = self.volumes(&mut report);
-        let paths: Vec<_> = mounts.iter().map(|mount| mount.path.clone()).collect();
-        let paths: Vec<_> = paths.iter().map(String::as_str).collect();
+        let paths: Vec<_> = mounts.iter().map(|mount| mount.path.as_str()).collect();
         let include = self.outside_of(&folders, self.wanted_files());
         let ports = self.ports();
         let database = self.first(&self.rules.postgres);
@@ -79,7 +78,13 @@ impl Application<'_> {
         };
         let text = self.settings(entry, migration.as_ref().map(|(command, _)| command), &include);
         let settings = File { path: SETTINGS, text };
-        Some(Adoption { facts, settings, manifests: needs.manifests(), changes: self.database_changes(&paths), report })
+        Some(Adoption {
+            facts,
+            settings,
+            manifests: needs.manifests(),
+            changes: self.database_changes(&needs.mounts),
+            report,
+        })
     }
 
     fn job(&self, command: &Start, variables: &mut BTreeMap<String, String>, report: &mut Report) -> Job {

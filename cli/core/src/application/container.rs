@@ -21,7 +21,7 @@ const SIDE_PORTS: [u16; 2] = [22, 443];
 const PORTS_MAX: usize = 100;
 
 /// The option with which a command names its port.
-const PORT_OPTION: &str = r"(?:--port|--bind|\s-b)[ =](?:\S*:)?(\d+)(?: |$)";
+const PORT_OPTION: &str = r" (?:--port[ =]|(?:--bind|-b)[ =]\S*:)(\d+)(?: |$)";
 
 /// An absolute path within a value, and the text before it.
 const PATH: &str = r"(^|[=:,\s]|file://|:///)(/[\w.@-][\w./@-]*)";

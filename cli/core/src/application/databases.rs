@@ -5,6 +5,7 @@ use super::files::{TEMPORARY, matches};
 use super::paths::{IN_MEMORY, Known, absolute};
 use super::rules::Hit;
 use dhow_languages::sources::{code_lines, is_within};
+use dhow_languages::templates::existing::Mount;
 use std::collections::BTreeSet;
 
 /// The label of the templates' database, which the volume of that name stores.
@@ -27,16 +28,17 @@ impl Application<'_> {
     }
 
     /// The advice for each database that is not known to be in one of these folders.
-    pub(super) fn database_changes(&self, mounts: &[&str]) -> Vec<String> {
+    pub(super) fn database_changes(&self, mounts: &[Mount]) -> Vec<String> {
         let advise = |(Hit { place, .. }, known): (Hit, Option<Known>)| {
             let Some(known) = known else {
-                let mounts = mounts.join("` or `");
+                let mounts = Vec::from_iter(mounts.iter().filter(|it| it.path == it.folder).map(|it| it.path.as_str()))
+                    .join("` or `");
                 return Some(format!("{place}: the database's path is computed. Make sure that it is in `{mounts}`"));
             };
             let (full, (folder, name)) = (absolute(&self.directory, &known.path), known.split());
             let (new, place) = (self.new_folder_in(folder), self.only_place_of(&known.path).unwrap_or(place));
             let remedy = match name {
-                _ if mounts.iter().any(|mount| is_within(&full, mount)) => return None,
+                _ if mounts.iter().any(|mount| is_within(&full, &mount.path)) => return None,
                 DEFAULT => format!("In `k8s`, mount one as the volume `{DEFAULT}`"),
                 "" => format!("Change its folder to `{}`", absolute(&full, new)),
                 name => format!("Change `{name}` to `{new}/{name}`"),

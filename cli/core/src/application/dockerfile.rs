@@ -7,7 +7,7 @@ mod layout;
 mod stages;
 mod start;
 
-use super::shell;
+use super::shell::{self, COMPUTED, Part};
 use dhow_languages::templates::existing::Port;
 use std::collections::BTreeMap;
 
@@ -88,7 +88,12 @@ impl Image {
     pub(super) fn variable(&self, name: &str) -> Option<String> {
         let stated = |name: &str| self.variables.get(name).map(|(value, _)| value.clone());
         let exported = self.start.as_ref().and_then(|start| start.variables.get(name));
-        exported.map(|value| shell::resolve(value, &stated)).or_else(|| stated(name))
+        let is_open =
+            |part: &Part<'_>| matches!(part, Part::Variable { name, default: None } if stated(name).is_none());
+        let value = |word: &String| {
+            if shell::parts(word).iter().any(is_open) { COMPUTED.to_string() } else { shell::resolve(word, &stated) }
+        };
+        exported.map(value).or_else(|| stated(name))
     }
 
     /// The directory in which the program starts.

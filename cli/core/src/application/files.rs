@@ -12,6 +12,9 @@ pub(super) const TEMPORARY: &str = "/tmp";
 /// The folders that get no mount.
 const SYSTEM: [&str; 5] = [TEMPORARY, "/dev", "/etc", "/proc", "/sys"];
 
+/// The places that a question names. The others are counted.
+const PLACES_MAX: usize = 5;
+
 /// The folders that the builds of JavaScript fill.
 const BUILD_OUTPUT: [&str; 4] = [".output", "build", "dist", "node_modules"];
 
@@ -28,8 +31,8 @@ impl Application<'_> {
             let folder = known.split().0;
             let full = absolute(&self.directory, folder);
             match self.mount_path(folder) {
-                // Such a folder has documents or samples, which a tool of the project writes.
-                Some(value) if has_stated && self.is_outside_image(&value) => {}
+                // A tool of the project writes its documentation.
+                Some(_) if has_stated && matches!(self.in_project(&full).as_deref(), Some("doc" | "docs")) => {}
                 Some(value) => found.push(Hit { value, ..hit }),
                 None if self.is_system(&full) => {}
                 None => report.ask(format!(
@@ -38,18 +41,24 @@ impl Application<'_> {
                 )),
             }
         }
+        self.ask_about_computed_paths(report);
         found.extend(
             self.database_folders().into_iter().filter(|(_, is_guess)| !(has_stated && *is_guess)).map(|it| it.0),
         );
         found
     }
 
-    /// Whether the project has files in a folder that the Dockerfile's image lacks.
-    fn is_outside_image(&self, folder: &str) -> bool {
-        let own = self.in_project(folder).filter(|own| self.project.listing.is_folder(own));
-        own.is_some_and(|own| {
-            self.support.compiler.is_none() && !self.project.listing.files_at(&own).any(|it| self.is_in_image(it))
-        })
+    fn ask_about_computed_paths(&self, report: &mut Report) {
+        let hits = [&self.rules.folder, &self.rules.writes].into_iter().flat_map(|rules| self.hits(rules));
+        let places: Vec<_> = hits.filter(|hit| self.path_of(&hit.value).is_none()).map(|hit| hit.place).collect();
+        let (shown, rest) = places.split_at(places.len().min(PLACES_MAX));
+        let more = if rest.is_empty() { String::new() } else { format!(" and {} more places", rest.len()) };
+        if !shown.is_empty() {
+            report.ask(format!(
+                "Must the files that are written at {}{more} last? Their paths are computed, so check that a volume has them",
+                shown.join(", ")
+            ));
+        }
     }
 
     /// Narrows the patterns so that they match nothing below a mount, not even files that Git ignores.
@@ -109,7 +118,10 @@ impl Application<'_> {
     }
 
     fn is_system(&self, folder: &str) -> bool {
-        ["", self.home(), &self.directory].contains(&folder) || SYSTEM.iter().any(|it| is_within(folder, it))
+        // A compiled program may have a working directory without any file of the project.
+        let is_mirror =
+            folder == self.directory && self.in_project("").is_some_and(|own| self.project.listing.has(&own));
+        ["", self.home()].contains(&folder) || is_mirror || SYSTEM.iter().any(|it| is_within(folder, it))
     }
 
     /// Whether a mount would cover the whole project, the sources of a program, or the output of its build.

@@ -44,8 +44,13 @@ impl Application<'_> {
             let text = shell::join(&translate(step).unwrap_or_else(|| step.clone()).words);
             if found.as_ref().is_some_and(|(command, _)| text == shell::join(&command.words)) {
                 continue;
+            } else if step.is_final {
+                report.omit_step(step, "Under some conditions, the script starts these instead of the program");
             } else if !step.file.is_empty() {
-                report.omit_step(step, "These run beside the program or before it. Give those that it needs a Job");
+                report.omit_step(
+                    step,
+                    "Dhow runs no other steps of the entry point. If the program needs one, give it a Job",
+                );
             } else if text.contains("migrat") && found.is_none() {
                 let text = text.replace(shell::COMPUTED, "$(…)");
                 report.ask(format!(

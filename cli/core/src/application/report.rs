@@ -20,7 +20,7 @@ impl Report {
     }
 
     pub(super) fn omit_step(&mut self, step: &Start, reason: &str) {
-        let text = shell::join(&step.words).replace(COMPUTED, "$(…)");
+        let text = step.text.clone().unwrap_or_else(|| shell::join(&step.words).replace(COMPUTED, "$(…)"));
         self.omit(Omission::new(&step.file, step.line, &text, reason));
     }
 
@@ -37,7 +37,12 @@ impl Report {
         for group in all.chunk_by(|a, b| a.reason == b.reason) {
             lines.push(format!("{}:", group[0].reason));
             for of_file in group.chunk_by(|a, b| a.file == b.file) {
-                let count = if of_file[0].file.ends_with(".sh") { SCRIPT_LINES_MAX } else { of_file.len() };
+                let name = of_file[0].file.to_ascii_lowercase();
+                let count = if name.contains("dockerfile") || name.contains("containerfile") {
+                    of_file.len()
+                } else {
+                    SCRIPT_LINES_MAX
+                };
                 let (shown, rest) = of_file.split_at(count.min(of_file.len()));
                 lines.extend(shown.iter().map(|it| format!("  {}:{}  {}", it.file, it.line, it.text)));
                 let numbers: BTreeSet<_> = rest.iter().map(|it| it.line).collect();

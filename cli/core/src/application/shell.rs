@@ -5,7 +5,7 @@
 use dhow_languages::sources::regex;
 
 /// A comment, a redirection, an operator or a word of a shell.
-const TOKEN: &str = r#"(?<ignored>#.*|[\d&]?[<>]+&?[ \t]*[^\s;&|()]*)|(?<operator>[;&|()\n]+)|(?:\$\((?:[^()]|\([^()]*\))*\)+|\$\{[^}]*\}|`[^`]*`|'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s;&|()<>])+"#;
+const TOKEN: &str = r#"(?<ignored>#.*|[\d&]?[<>]+&?[ \t]*[^\s;&|()]*)|(?<operator>[;&|()\n]+)|(?:\$\((?:[^()]|\([^()]*\))*\)+|\$\{[^}]*\}|`[^`]*`|'[^']*'|"(?:\\.|\$\((?:[^()]|\([^()]*\))*\)|[^"\\])*"|\\.|[^\s;&|()<>])+"#;
 
 /// The longest script that is read. Unclosed brackets make the time grow with the square of the length.
 pub(super) const SCRIPT_BYTES_MAX: usize = 64 * 1024;
@@ -281,6 +281,7 @@ mod tests {
             ("if a; then b; fi\n[ c ] && d\ne || f\ng", "1? a|1? b|2 '[' c ']'|2? d|3 e|3? f|4 g"),
             ("f() {\n a\n}\ncase x in\n y) b;;\nesac\nc", "2? a|4? case x in|5? b|7 c"),
             ("a 'b", "1 a '?'"),
+            ("a \"$(b \"c; d\")\" e", "1 a '?' e"),
         ] {
             let show = |step: super::Step| {
                 let command = super::join(&super::words(&step.words)).replace(super::COMPUTED, "?");

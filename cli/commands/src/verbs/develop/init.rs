@@ -18,7 +18,7 @@ pub(crate) fn run(args: &project::Args) -> anyhow::Result<()> {
         output::line(format!("{label:<10} {value}"));
     }
     // Manifests that the project has already are applied too, and further ones could define their objects twice.
-    let has_manifests = application::has_manifests(&directory);
+    let has_manifests = application::has_manifests(&directory.join(MANIFESTS));
     let has_port = adoption.facts.iter().any(|(label, _)| *label == "port");
     let wanted = [adoption.settings].into_iter().chain(adoption.manifests.into_iter().filter(|_| !has_manifests));
     let (kept, new): (Vec<_>, Vec<_>) = wanted.partition(|file| directory.join(file.path).symlink_metadata().is_ok());

@@ -49,6 +49,7 @@ pub(in crate::application) fn find(folder: Folder<'_>, listing: &Listing) -> Ima
 fn builds_project(image: &Image, listing: &Listing) -> bool {
     let own = parent(&image.path);
     let count = |context: &str| image.sources.iter().filter(|it| listing.has(&join(context, it))).count();
-    let manifest = regex(r"^$|(^|/)(go\.mod|Cargo\.toml|package\.json|pyproject\.toml|Pipfile|requirements[\w.-]*)$");
+    let manifest =
+        regex(r"^$|(^|/)(go\.mod|Cargo\.toml|package\*?\.json\*?|pyproject\.toml|Pipfile|requirements[\w.-]*)$");
     count("") >= count(own) && image.sources.iter().any(|path| manifest.is_match(path))
 }

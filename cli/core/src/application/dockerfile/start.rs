@@ -1,12 +1,16 @@
 //! Follows an image's entry point through launchers and shell scripts to the program that it starts.
 
 use super::{Image, Listing, Origin, base_name, resolve};
-use crate::application::shell::{self, COMPUTED, SCRIPT_BYTES_MAX, Scope};
+use crate::application::shell::{self, COMPUTED, SCRIPT_BYTES_MAX, Scope, Step};
 use dhow_languages::sources::Folder;
 use std::collections::BTreeMap;
 
 /// The scripts that are followed, including the texts of `sh -c`. The command that starts a further one is the result.
 const SCRIPTS_MAX: usize = 8;
+
+/// The programs and the bytes of expanded words in one script. A script with more is not followed.
+const PROGRAMS_MAX: usize = 500;
+const EXPANDED_BYTES_MAX: usize = 256 * 1024;
 
 /// Programs that only start the command behind them, each with the number of its own words that are no options.
 const LAUNCHERS: [(&str, usize); 14] = [
@@ -27,7 +31,7 @@ const LAUNCHERS: [(&str, usize); 14] = [
 ];
 
 /// The commands that steer a script, print, or manage users and modes, which a container on Dhow does not have.
-const QUIET: &str = ": [ [[ break case chgrp chmod chown continue echo exit false for function groupmod kill local \
+const QUIET: &str = ": [ [[ break case cd chgrp chmod chown continue echo exit export false for function groupmod kill local \
     printf read return set shift sleep test trap true ulimit umask unset usermod wait";
 
 /// The places of programs that a command names without a path.
@@ -43,6 +47,10 @@ pub(in crate::application) struct Start {
     pub(in crate::application) directory: String,
     pub(in crate::application) file: String,
     pub(in crate::application) line: usize,
+    /// The line's text, if it is in a script file.
+    pub(in crate::application) text: Option<String>,
+    /// It ends its script, by `exec`.
+    pub(in crate::application) is_final: bool,
 }
 
 /// A shell script, and the value of its `$@`.
@@ -70,10 +78,12 @@ pub(super) fn follow(
         let last = script.as_ref().and_then(|script| read(image, &start, script));
         // A script such as `wait-for-it.sh` takes the command after `--`.
         let rest = start.words.iter().position(|word| word == "--").filter(|_| start.words[0].ends_with(".sh"));
+        let rest = rest.map(|end| start.words[end + 1..].to_vec());
         start = match (last, rest) {
-            (_, Some(end)) => {
-                image.other_steps.push(start.clone());
-                Start { words: start.words[end + 1..].to_vec(), ..start }
+            (Some(last), Some(words)) if last.words.ends_with(&words) => last,
+            (_, Some(words)) => {
+                image.other_steps.push(Start { is_final: false, ..start.clone() });
+                Start { words, ..start }
             }
             (Some(last), None) => last,
             (None, None) => break,
@@ -147,58 +157,99 @@ fn script(image: &Image, start: &Start, folder: Folder<'_>, listing: &Listing) -
     (is_script && text.len() <= SCRIPT_BYTES_MAX).then(|| Script { text, file, arguments: rest.to_vec() })
 }
 
-/// Returns the script's last `exec` or last program, and adds its other steps to the image.
+/// Returns the program with which a script ends, and adds its other steps to the image.
 fn read(image: &mut Image, caller: &Start, script: &Script) -> Option<Start> {
-    let mut state = caller.clone();
     // A variable of the image stays a variable, unless the shell would split its value into words.
     let lists = image.variables.iter().filter(|(_, (value, _))| value.contains(char::is_whitespace));
-    let mut locals: BTreeMap<_, _> = lists.map(|(name, (value, _))| (name.clone(), value.clone())).collect();
-    locals.extend(caller.variables.clone());
+    let locals =
+        lists.map(|(name, (value, _))| (name.clone(), value.clone())).chain(caller.variables.clone()).collect();
+    let mut shell = Shell { state: caller.clone(), locals, arguments: script.arguments.clone(), expanded_bytes: 0 };
+    let lines: Vec<_> = script.text.lines().collect();
     let mut programs: Vec<(Start, bool)> = Vec::new();
     for step in shell::steps(&script.text) {
-        let stated = |name: &str| image.variables.get(name).map(|(value, _)| value.clone());
-        let variable = |name: &str| locals.get(name).cloned();
-        let scope = Scope { variable: &variable, arguments: Some(&script.arguments) };
-        let is_export = step.words[0] == "export";
-        let pairs: Option<Vec<_>> =
-            step.words[usize::from(is_export)..].iter().map(|it| shell::assignment(it)).collect();
-        if let Some(pairs) = pairs {
-            let pairs = Vec::from_iter(pairs.into_iter().map(|(name, it)| (name, shell::expand_whole(it, scope))));
-            for (name, value) in pairs {
-                if step.is_conditional && (locals.contains_key(name) || stated(name).is_some()) {
-                    continue;
-                }
-                let value = if step.is_conditional { COMPUTED.to_string() } else { value };
-                if (is_export || stated(name).is_some()) && !step.is_conditional {
-                    state.variables.insert(name.to_owned(), value.clone());
-                }
-                locals.insert(name.to_owned(), value);
-            }
-            continue;
+        if let Some(file) = &script.file {
+            shell.state.file.clone_from(file);
+            shell.state.line = step.line;
+            shell.state.text = lines.get(step.line - 1).map(|line| (*line).to_owned());
         }
-        let words: Vec<_> = step.words.iter().flat_map(|word| shell::expand(word, scope)).collect();
-        let resolved: Vec<_> = words.iter().map(|word| shell::resolve(word, &stated)).collect();
-        let (file, line) = script.file.clone().map_or((caller.file.clone(), caller.line), |file| (file, step.line));
-        match resolved.first().map_or(":", String::as_str) {
-            "export" => state.variables.extend(words[1..].iter().filter_map(|it| Some((it.clone(), variable(it)?)))),
-            "cd" if step.is_conditional || resolved.len() != 2 || resolved[1].contains(COMPUTED) => {}
-            "cd" => state.directory = resolve(&state.directory, &resolved[1]),
-            "mkdir" => {
-                image.created.extend(created(&resolved, &state.directory).map(|it| (it, format!("{file}:{line}"))))
-            }
-            name if QUIET.split_whitespace().any(|quiet| quiet == name) => {}
-            name => {
-                let words = launcher_resolved(words, &resolved);
-                programs.push((unwrap(Start { words, file, line, ..state.clone() }), name == "exec"));
-            }
+        let is_function =
+            |start: &Start| ["()", " ()"].iter().any(|end| script.text.contains(&format!("{}{end}", start.words[0])));
+        let program = shell.apply(&step, image).filter(|start| !start.words.is_empty() && !is_function(start));
+        programs.extend(program.map(|start| (start, step.is_conditional)));
+        if programs.len() + image.other_steps.len() > PROGRAMS_MAX || shell.expanded_bytes > EXPANDED_BYTES_MAX {
+            return None;
         }
     }
-    programs.retain(|(start, _)| !start.words.is_empty());
-    let is_known = |start: &Start| !start.words[0].contains(COMPUTED);
-    let last = programs.iter().rposition(|(start, is_exec)| *is_exec && is_known(start));
-    let last = last.or(programs.len().checked_sub(1)).map(|index| programs.remove(index).0)?;
+    let certain = programs.iter().position(|(start, is_conditional)| start.is_final && !is_conditional);
+    let end = programs.len().checked_sub(1)?;
+    let likely = programs.iter().rposition(|(start, _)| start.is_final && !start.words[0].contains(COMPUTED));
+    let (last, _) = programs.remove(certain.or(likely.filter(|_| programs[end].1)).unwrap_or(end));
     image.other_steps.extend(programs.into_iter().map(|(start, _)| start).filter(|it| it.words != last.words));
     Some(last)
+}
+
+/// The state of a script that is being read.
+struct Shell {
+    state: Start,
+    locals: BTreeMap<String, String>,
+    arguments: Vec<String>,
+    expanded_bytes: usize,
+}
+
+impl Shell {
+    /// Applies a step that the shell itself performs, and returns any other one.
+    fn apply(&mut self, step: &Step, image: &mut Image) -> Option<Start> {
+        if self.assign(step, image).is_some() {
+            return None;
+        }
+        let variable = |name: &str| self.locals.get(name).cloned();
+        let scope = Scope { variable: &variable, arguments: Some(&self.arguments) };
+        let words: Vec<_> = step.words.iter().flat_map(|word| shell::expand(word, scope)).collect();
+        let stated = |name: &str| image.variables.get(name).map(|(value, _)| value.clone());
+        let resolved: Vec<_> = words.iter().map(|word| shell::resolve(word, &stated)).collect();
+        self.expanded_bytes += words.iter().map(|word| word.len() + 1).sum::<usize>();
+        match Vec::from_iter(resolved.iter().map(String::as_str))[..] {
+            ["export", ..] if !step.is_conditional => {
+                self.state.variables.extend(words[1..].iter().filter_map(|it| Some((it.clone(), variable(it)?))));
+            }
+            ["set", "--", ..] if !step.is_conditional => self.arguments = words[2..].to_vec(),
+            ["set", "--", ..] => image.other_steps.push(Start { words, is_final: false, ..self.state.clone() }),
+            ["cd", path] if !step.is_conditional && !path.contains(COMPUTED) => {
+                self.state.directory = resolve(&self.state.directory, path);
+            }
+            ["mkdir", ..] => {
+                let place = format!("{}:{}", self.state.file, self.state.line);
+                image.created.extend(created(&resolved, &self.state.directory).map(|path| (path, place.clone())));
+            }
+            [name, ..] if !name.is_empty() && !QUIET.split_whitespace().any(|quiet| quiet == name) => {
+                let words = launcher_resolved(words, &resolved);
+                return Some(unwrap(Start { words, is_final: name == "exec", ..self.state.clone() }));
+            }
+            _ => {}
+        }
+        None
+    }
+
+    /// Returns `None` unless the step consists of assignments. One under a condition changes no known value.
+    fn assign(&mut self, step: &Step, image: &Image) -> Option<()> {
+        let is_export = step.words[0] == "export";
+        let words = step.words[usize::from(is_export)..].iter();
+        for (name, text) in words.map(|word| shell::assignment(word)).collect::<Option<Vec<_>>>()? {
+            let is_stated = image.variables.contains_key(name);
+            let variable = |name: &str| self.locals.get(name).cloned();
+            let value = match step.is_conditional {
+                true if is_stated || self.locals.contains_key(name) => continue,
+                true => COMPUTED.to_string(),
+                false => shell::expand_whole(text, Scope { variable: &variable, arguments: Some(&self.arguments) }),
+            };
+            if is_export || is_stated {
+                self.state.variables.insert(name.to_owned(), value.clone());
+            }
+            self.expanded_bytes += value.len();
+            self.locals.insert(name.to_owned(), value);
+        }
+        Some(())
+    }
 }
 
 /// Gives the words up to the program's name their values, because a variable may name a launcher.

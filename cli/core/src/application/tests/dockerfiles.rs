@@ -87,6 +87,22 @@ fn the_last_stage_is_translated() {
             &[],
             "entry node dev.js; A=1",
         ),
+        (
+            NODE,
+            "ENTRYPOINT [\"./start.sh\"]\nCMD [\"-v\"]",
+            &[(
+                "start.sh",
+                "export URL=db://$HOST B=${B:-1}\nif [ $1 = x ]; then exec node x.js; fi\nset -- -q\nnode dev.js \"$@\"",
+            )],
+            "entry node dev.js -q; B=1",
+        ),
+        (NODE, "CMD ./wait-for.sh db -- node dev.js", &[("wait-for.sh", "exec \"${CLI[@]}\"")], "entry node dev.js"),
+        (
+            GO,
+            "FROM a\nWORKDIR /srv\nCOPY daemon /bin/\nCMD daemon",
+            &[("cmd/daemon/db.go", "import _ \"modernc.org/sqlite\"\nsql.Open(\"sqlite\", \"a.db\")")],
+            "entry ./cmd/daemon; directory /srv; port 3000; volume /srv",
+        ),
         (NODE, "CMD [\"node\", \"absent.js\"]", &[], "entry npm start"),
         (
             PYTHON,
@@ -173,7 +189,7 @@ fn a_volume_in_the_working_directory_is_mounted_under_both_paths() {
     let mount = |path| json!({"name": "claim", "mountPath": path, "subPath": "files/app/state"});
     let mounts = &objects(&adoption)[0]["spec"]["template"]["spec"]["containers"][0]["volumeMounts"];
     assert_eq!(*mounts, json!([mount("/app/state"), mount("/srv/state")]));
-    assert_eq!(Settings::parse(&adoption.settings.text).unwrap().build.sources.unwrap(), ["*.js*", "package.json"]);
+    assert_eq!(Settings::parse(&adoption.settings.text).unwrap().build.sources.unwrap(), ["*.js*"]);
 }
 
 #[test]
@@ -203,6 +219,9 @@ fn a_doubtful_guess_is_a_question() {
     let package = r#"{"main": "lib.js", "bin": {"a": "./bin.js"}}"#;
     let adoption = adopt(&[("package.json", package), ("lib.js", ""), ("bin.js", "fs.writeFileSync('dist/a')")]);
     assert_eq!((summary(&adoption).as_str(), adoption.report.questions.len()), ("entry node bin.js", 1));
+    let questions =
+        adopt(&[("package.json", package), ("bin.js", "fs.mkdirSync(process.env.UPLOADS)")]).report.questions;
+    assert!(questions.len() == 1 && questions[0].contains("bin.js:1"), "{questions:?}");
 }
 
 #[test]

@@ -80,9 +80,7 @@ impl Reader<'_> {
             return Err(UNKNOWN_VALUE);
         }
         let matching = self.listing.matching(&pattern);
-        // `package*.json` stands for a manifest too.
-        let manifest = matching.iter().find(|path| *path == "package.json" && pattern != **path).cloned();
-        self.sources.extend(manifest.into_iter().chain([pattern]).map(|path| (self.done.len(), path)));
+        self.sources.push((self.done.len(), pattern));
         for path in matching {
             let name = base_name(&path).to_owned();
             let origin = match self.listing.has(&path) {
