@@ -1,4 +1,4 @@
-//! Runs the table of file behaviours in `tree` with each language's program, natively and in a cluster.
+//! Runs the tables of file behaviours and of process facts with each language's program, natively and in a cluster.
 
 use crate::project::Project;
 use crate::tools::{self, LANGUAGES};
@@ -47,7 +47,8 @@ fn compare(program: &str, needs: &[&str], prepare: impl FnOnce(&Project)) {
     if !tools::has(&["python3", "unshare", "mount"]) {
         return;
     }
-    let probe = tools::shell("unshare --map-root-user --mount mount --rbind /dev /tmp", &[]).output_in_time();
+    let probe = tools::shell("unshare --map-root-user --mount --uts --pid --kill-child mount --rbind /dev /tmp", &[])
+        .output_in_time();
     if !probe.unwrap().status.success() {
         return skip_unsupported(Capability::Namespaces);
     }

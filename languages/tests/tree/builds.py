@@ -45,7 +45,8 @@ BUILDS = {
     "node": Build(
         """
         cp -RL "$TOOLS/node-runtime/runtime" image/runtime
-        echo '{"version": 1, "runtime": "runtime", "name": "node", "args": []}' >image/dhow-image.json
+        echo '{"version": 1, "runtime": "runtime", "name": "node", "args": [],
+            "env": {"HOME": "/app"}}' >image/dhow-image.json
         mkdir image/app
         cp ops.mjs image/app
         cp ops.mjs native""",

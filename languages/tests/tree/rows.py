@@ -10,6 +10,8 @@ WITH_LIBC = ("rust", "c")
 # Below the root of every image.
 IMAGE_FILES = {"srv/a": "image-a", "srv/b": "image-b", "srv/dir/c": "image-c", "srv/dir/sub/d": "image-d"}
 IMAGE_LINKS = {"srv/to-a": "a"}
+# A zone file for UTC+2: the header, the counts of its six tables, one type of time, and the name of that.
+IMAGE_FILES["var/zone"] = "TZif" + "\0" * 32 + "\0\0\0\1" + "\0\0\0\4" + "\0\0\x1c\x20\0\0" + "TWO\0"
 # The keys of the volumes `config` and `secret`, at first and after `UPDATE`.
 KEYS = {"key": "old", "other": "fixed"}
 UPDATED_KEYS = {"key": "new", "other": "fixed"}
@@ -48,6 +50,8 @@ class Row(NamedTuple):
     working_dir: str = ""
     read_only_root: bool = False
     programs: tuple[str, ...] = ALL
+    # Only a row of process facts has them. Its native run is a container's first process, and its answers are patterns.
+    variables: dict[str, str] | None = None
 
 
 def do(operation: str, answer: str = "ok", *differences: Differs) -> Step:

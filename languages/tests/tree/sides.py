@@ -5,6 +5,7 @@ import json
 import shlex
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +16,7 @@ from rows import IMAGE_FILES, IMAGE_LINKS, KEYS, UPDATED_KEYS, Mount, Row
 Scripts = dict[int, list[str]]
 
 PROJECTED = ("config", "secret")
+HOST_NAME = "facts"
 SYSTEM_FOLDERS = ("/dev", "/lib", "/lib64", "/proc", "/usr")
 WASI_ERRORS = {
     2: "EACCES",
@@ -26,6 +28,7 @@ WASI_ERRORS = {
     31: "EISDIR",
     32: "ELOOP",
     44: "ENOENT",
+    52: "ENOSYS",
     54: "ENOTDIR",
     55: "ENOTEMPTY",
     63: "EPERM",
@@ -58,9 +61,12 @@ class Native:
         self.interpreter = interpreter
         self.processes: list[subprocess.Popen[bytes]] = []
         self.project(KEYS)
+        namespaces = ["--map-root-user", "--mount"]
+        if row.variables is not None:
+            namespaces += ["--uts", "--pid", "--kill-child"]
         for actor, script in sorted(scripts.items()):
             with (self.folder / f"{actor}.log").open("w") as log:
-                command = ["unshare", "--map-root-user", "--mount", "sh", "-ec", self.prepare(actor), "sh", *script]
+                command = ["unshare", *namespaces, "sh", "-ec", self.prepare(actor), "sh", *script]
                 self.processes.append(subprocess.Popen(command, stdout=log, stderr=log))
             if actor == 0:
                 self.processes[0].wait()
@@ -95,8 +101,14 @@ class Native:
         commands.append(["mkdir", "-p", f"{root}{working_dir}"])
         read_only = [path for _, path, is_read_only in binds if is_read_only] + ["/"] * self.row.read_only_root
         commands += [["mount", "-o", "remount,bind,ro", f"{root}{path}"] for path in read_only]
+        variables = {"LD_LIBRARY_PATH": "/run/runtime/lib"}
+        if self.row.variables is not None:
+            (root / "etc/passwd").write_text("root:x:0:0:root:/:/sbin/nologin\n")
+            commands.append([sys.executable, "-c", f"import socket; socket.sethostname({HOST_NAME!r})"])
+            commands.append(["umask", "022"])
+            variables |= {"HOME": "/", "HOSTNAME": HOST_NAME, **self.row.variables}
         enter = ["unshare", f"--root={root}", f"--wd={working_dir}"]
-        commands.append(["exec", *enter, "/usr/bin/env", "-i", "LD_LIBRARY_PATH=/run/runtime/lib", *program])
+        commands.append(["exec", *enter, "/usr/bin/env", "-i", *map("=".join, variables.items()), *program])
         return "\n".join(map(shlex.join, commands)) + ' "$@"'
 
     def project(self, keys: dict[str, str]) -> None:
@@ -149,6 +161,7 @@ class InCluster:
                 "name": f"actor-{actor}",
                 "image": image,
                 "args": [*build.arguments, *scripts[actor]],
+                "env": [{"name": key, "value": value} for key, value in (row.variables or {}).items()],
                 "workingDir": row.working_dir,
                 "securityContext": {"readOnlyRootFilesystem": row.read_only_root},
                 "volumeMounts": [
@@ -163,6 +176,7 @@ class InCluster:
             self.objects.append(manifest("PersistentVolumeClaim", name, spec=claim))
         for actor in filter(None, scripts):
             pod = {
+                "hostname": HOST_NAME,
                 "restartPolicy": "Never",
                 "initContainers": [container(0)] if actor == 1 and 0 in scripts else [],
                 "containers": [container(actor)],

@@ -3,6 +3,7 @@
 import argparse
 import contextlib
 import itertools
+import re
 import shutil
 import subprocess
 import sys
@@ -11,6 +12,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from builds import BUILDS
+from facts import fact_rows, undocumented
 from rows import ROWS, SHARED, UPDATE, Row, Step
 from sides import InCluster, Native, Scripts, add_image_files, apply, dhow, phases
 
@@ -29,7 +31,7 @@ def main() -> None:
     parser.add_argument("program", choices=BUILDS)
     parser.add_argument("--only", default="", metavar="TEXT", help="run the rows whose names contain this")
     args = parser.parse_args()
-    rows = [row for row in ROWS if args.program in row.programs and args.only in row.name]
+    rows = [row for row in [*ROWS, *fact_rows(args.program)] if args.program in row.programs and args.only in row.name]
     if not rows:
         parser.error("no row matches")
     build = BUILDS[args.program]
@@ -37,7 +39,7 @@ def main() -> None:
     interpreter = Path(shell(build.interpreter).strip()).resolve() if build.interpreter else None
 
     names = [f"{args.program}-{index}" for index in range(len(rows))]
-    faults: list[str] = []
+    faults = list(undocumented(args.program))
     with contextlib.ExitStack() as stack:
         for name, row in zip(names, rows, strict=True):
             native = Native(name, row, scripts_of(row), build, interpreter)
@@ -122,7 +124,7 @@ def judge(run: Native | InCluster, row: Row, program: str) -> Iterator[str]:
             differences = [it for it in step.differences if program in it.programs and (it.natively or not is_native)]
             expected = differences[0].answer if differences else step.answer
             answer = normalize(line, run)
-            if answer != expected:
+            if not (answer == expected if row.variables is None else re.fullmatch(expected, answer)):
                 yield f"{place}: `{step.operation}` gives `{answer}` instead of `{expected}`"
 
 

@@ -105,7 +105,7 @@ func run(verb string, words []string) (answer string, err error) {
 			time.Sleep(20 * time.Millisecond)
 		}
 	default:
-		err = errors.New("unknown operation")
+		return ask(verb, words)
 	}
 	return "ok", err
 }

@@ -1,6 +1,7 @@
 // Runs each argument as an operation on files, and prints a line for it. ../../README.md lists the operations.
 
 import fs from "node:fs";
+import os from "node:os";
 import { setTimeout } from "node:timers/promises";
 
 const { O_APPEND, O_WRONLY } = fs.constants;
@@ -59,6 +60,39 @@ const operations = {
   },
   async await(path) {
     while (!fs.existsSync(path)) await setTimeout(20);
+  },
+  user: () => `${process.getuid?.()} ${process.getgid?.()}`,
+  username: () => os.userInfo().username,
+  home: () => os.homedir(),
+  variable: (name) => process.env[name] ?? "none",
+  hostname: () => os.hostname(),
+  processors: () => String(os.availableParallelism()),
+  async cputime() {
+    const before = process.cpuUsage();
+    await setTimeout(1000);
+    const { user } = process.cpuUsage(before);
+    return user > 950_000 ? "with sleep" : "without sleep";
+  },
+  pid: () => String(process.pid),
+  tempdir: () => os.tmpdir(),
+  localtime: (seconds) =>
+    new Date(Number(seconds) * 1000).toTimeString().slice(0, 5),
+  umask: (mask) => process.umask(mask).toString(8),
+  chmod: (path, mode) => fs.chmodSync(path, mode),
+  chown: (path, user) => fs.chownSync(path, Number(user), -1),
+  mode: (path) => (fs.statSync(path).mode & 0o777).toString(8),
+  owner: (path) => `${fs.statSync(path).uid} ${fs.statSync(path).gid}`,
+  raise(name) {
+    process.kill(process.pid, `SIG${name}`);
+  },
+  async catch(name) {
+    let isCaught = false;
+    process.once(`SIG${name}`, () => {
+      isCaught = true;
+    });
+    process.kill(process.pid, `SIG${name}`);
+    while (!isCaught) await setTimeout(20);
+    return "caught";
   },
 };
 

@@ -3,8 +3,12 @@
 import errno
 import fcntl
 import os
+import pwd
+import signal
+import socket
 import stat
 import sys
+import tempfile
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -50,6 +54,26 @@ def wait_for(path: str) -> None:
         time.sleep(0.02)
 
 
+def processor_time() -> str:
+    before = time.process_time()
+    time.sleep(1)
+    return "with sleep" if time.process_time() - before > 0.95 else "without sleep"
+
+
+def catch(name: str) -> str:
+    caught: list[int] = []
+    signal.signal(signal.Signals[f"SIG{name}"], lambda number, _: caught.append(number))
+    os.kill(os.getpid(), signal.Signals[f"SIG{name}"])
+    while not caught:
+        time.sleep(0.02)
+    return "caught"
+
+
+def local_time(seconds: str) -> str:
+    time.tzset()
+    return time.strftime("%H:%M", time.localtime(int(seconds)))
+
+
 OPERATIONS: dict[str, Callable[..., str | None]] = {
     "read": read,
     "list": names,
@@ -74,6 +98,23 @@ OPERATIONS: dict[str, Callable[..., str | None]] = {
     "flock": lambda name, mode: fcntl.flock(files[name], LOCKS[mode]),
     "lockf": lambda name, mode, start, length: fcntl.lockf(files[name], LOCKS[mode], int(length), int(start)),
     "await": wait_for,
+    "user": lambda: f"{os.getuid()} {os.getgid()}",
+    "username": lambda: pwd.getpwuid(os.getuid()).pw_name,
+    "home": lambda: str(Path.home()),
+    "variable": lambda name: os.environ.get(name, "none"),
+    "hostname": socket.gethostname,
+    "processors": lambda: str(os.cpu_count()),
+    "cputime": processor_time,
+    "pid": lambda: str(os.getpid()),
+    "tempdir": tempfile.gettempdir,
+    "localtime": local_time,
+    "umask": lambda mask: f"{os.umask(int(mask, 8)):o}",
+    "chmod": lambda path, mode: os.chmod(path, int(mode, 8)),
+    "chown": lambda path, user: os.chown(path, int(user), -1),
+    "mode": lambda path: f"{stat.S_IMODE(os.stat(path).st_mode):o}",
+    "owner": lambda path: f"{os.stat(path).st_uid} {os.stat(path).st_gid}",
+    "raise": lambda name: os.kill(os.getpid(), signal.Signals[f"SIG{name}"]),
+    "catch": catch,
 }
 
 if __name__ == "__main__":

@@ -4,7 +4,16 @@ use std::fs::{self, File, Metadata};
 use std::io::{self, Write as _};
 use std::time::Duration;
 
+unsafe extern "C" {
+    /// SQLite calls this for `localtime`. The result starts with the second, the minute and the hour.
+    safe fn localtime(seconds: &i64) -> Option<&'static [i32; 3]>;
+}
+
 fn main() {
+    std::panic::set_hook(Box::new(|_| {
+        println!("panic");
+        std::process::exit(0);
+    }));
     for operation in std::env::args().skip(1) {
         let words: Vec<_> = operation.split(' ').collect();
         match run(&words) {
@@ -39,9 +48,32 @@ fn run(words: &[&str]) -> io::Result<String> {
                 std::thread::sleep(Duration::from_millis(20));
             }
         }
-        _ => return Err(io::Error::other("unknown operation")),
+        ["chmod", path, "444"] => {
+            let mut permissions = fs::metadata(path)?.permissions();
+            permissions.set_readonly(true);
+            fs::set_permissions(path, permissions)?;
+        }
+        _ => return ask(words),
     }
     Ok("ok".to_owned())
+}
+
+/// Answers the operations of the table of process facts that the standard library has for WASI.
+fn ask(words: &[&str]) -> io::Result<String> {
+    Ok(match *words {
+        ["home"] => std::env::home_dir().map_or("none".to_owned(), |path| path.display().to_string()),
+        ["variable", name] => std::env::var(name).unwrap_or("none".to_owned()),
+        ["processors"] => std::thread::available_parallelism()?.to_string(),
+        ["pid"] => std::process::id().to_string(),
+        ["tempdir"] => std::env::temp_dir().display().to_string(),
+        ["cwd"] => std::env::current_dir()?.display().to_string(),
+        ["localtime", seconds] => {
+            let seconds = seconds.parse().map_err(io::Error::other)?;
+            let [_, minute, hour] = localtime(&seconds).ok_or_else(io::Error::last_os_error)?;
+            format!("{hour:02}:{minute:02}")
+        }
+        _ => return Err(io::Error::other("unknown operation")),
+    })
 }
 
 fn list(path: &str) -> io::Result<String> {
