@@ -19,8 +19,10 @@ pub trait Tree {
     /// Follows links. Returns `None` if nothing is there.
     fn kind(&self, path: &Path) -> Option<Kind>;
     fn is_link(&self, path: &Path) -> bool;
-    /// Whether a file must stay out because Git ignores it.
+    /// Whether a file must stay out because Git or Docker ignores it.
     fn is_withheld(&self, file: &Path) -> bool;
+    /// Whether this build has written a file.
+    fn is_new(&self, file: &Path) -> bool;
 }
 
 /// The kind of an entry in a folder.

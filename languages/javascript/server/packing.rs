@@ -1,10 +1,12 @@
 //! The files of a Node.js project that get into its image: all but secrets, local data, tests and manifests.
 
 use crate::packing::{APP_TABLE, Embedding, named};
+use crate::recipe::BUILD_DIRECTORY;
 use crate::selection::{self, Kind, Selection};
 use crate::sources::regex;
 use crate::tools::Toolchain;
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
 /// The products are listed because an incremental compiler does not write its unchanged results again. The defaults
@@ -37,6 +39,9 @@ pub(super) const EMBEDDING: Embedding = Embedding {
 const HIDDEN_PACKED: [&str; 7] =
     [".env.example", ".output", ".sequelizerc", ".well-known", ".gitignore", ".gitkeep", ".keep"];
 
+/// The usual folders of a build's results. Their hidden files are packed even if this build has not written them again.
+const RESULTS: &str = r"^(build|\.output)/|(^|/)dist(-[^/]*)?/";
+
 /// What no server reads. A test runner would also find the copy of a test.
 const UNUSED: &str = concat!(
     r"^(k8s|k8s\.dev|tests?|dhow\.toml|Dockerfile[^/]*|(docker-)?compose[^/]*\.ya?ml)$",
@@ -45,13 +50,24 @@ const UNUSED: &str = concat!(
 );
 
 /// Variables and local databases, which stay out even if Git does not ignore them.
-const PRIVATE: &str = r"\.env$|(^|[/.])env\.(dev|local|prod|stag)[a-z]*$|\.(db|sqlite3?)(-journal|-shm|-wal)?$";
+const PRIVATE: &str =
+    r"\.env$|/\.(env\.|npmrc$|netrc$)|(^|[/.])env\.(dev|local|prod|stag)[a-z]*$|\.(db|sqlite3?)(-journal|-shm|-wal)?$";
 
 pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Result<BTreeSet<PathBuf>, String> {
-    let (tree, [unused, private]) = (selection.tree, [UNUSED, PRIVATE].map(regex));
+    let tree = selection.tree;
+    let [unused, private, results] = [UNUSED, PRIVATE, RESULTS].map(regex);
+    let is_hidden =
+        |name: &OsStr| name.as_encoded_bytes().starts_with(b".") && !HIDDEN_PACKED.iter().any(|it| name == *it);
+    let is_result = |path: &Path| results.is_match(&path.to_string_lossy());
+    // The settings and caches of tools are beside a `package.json`.
+    let is_at_top = |path: &Path| {
+        path.parent() == Some(Path::new(""))
+            || (tree.kind(&path.with_file_name("package.json")).is_some() && !is_result(path))
+    };
     let skips = |path: &Path| {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        (name.starts_with('.') && !HIDDEN_PACKED.contains(&&*name))
+        (path.file_name().is_some_and(is_hidden) && is_at_top(path))
+            || path.ends_with(".git")
+            || path.ends_with(BUILD_DIRECTORY)
             || unused.is_match(&path.to_string_lossy())
             || Toolchain::owns(path, &|marker| tree.kind(&path.join(marker)).is_some())
             || tree.kind(&path.join("CACHEDIR.TAG")).is_some()
@@ -62,9 +78,12 @@ pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Resu
     for path in selection::walk(tree, Path::new(""), &skips)? {
         match tree.kind(&path) {
             _ if packed.contains(&path) || tree.is_withheld(&path) => {}
+            _ if path.iter().any(is_hidden) && !is_result(&path) && !tree.is_new(&path) => {}
             // A link may lead to a secret, or out of the project.
             _ if tree.is_link(&path) => omitted.extend([path]),
-            Some(Kind::File { .. }) if private.is_match(&path.to_string_lossy()) => omitted.extend([path]),
+            Some(Kind::File { .. }) if private.is_match(&path.to_string_lossy()) && !path.ends_with(".env.example") => {
+                omitted.extend([path])
+            }
             Some(Kind::File { .. }) => packed.extend([path]),
             _ => {}
         }
@@ -93,6 +112,8 @@ mod tests {
             ("a.db d/prod.env link", "", "", "not packed: a.db, d/prod.env, link\n"),
             ("env.js env.production a.env.local", "", "env.js", "not packed: a.env.local, env.production\n"),
             ("a.db .env", "a.db .env", ".env a.db", ""),
+            ("dist/.hash d/.new/a d/.old .new p/package.json p/.new", "", "d/.new/a dist/.hash p/package.json", ""),
+            ("dist/.env.test dist/.git/a d/.env.example", "", "d/.env.example", "not packed: dist/.env.test\n"),
             ("d/a d/secret", "d", "d/a", ""),
         ] {
             let (found, messages) = run(select, files, patterns).unwrap();

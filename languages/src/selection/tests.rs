@@ -1,6 +1,6 @@
 use super::*;
 
-/// Paths, separated by spaces. Names tell the rest: `link` is a link, `secret` is withheld, and `huge` has 1 GiB.
+/// Paths, separated by spaces. Names tell the rest: `link` is a link, `secret` is withheld, `.new` is new, and `huge` has 1 GiB.
 struct Listed<'a>(&'a str);
 
 impl Tree for Listed<'_> {
@@ -20,6 +20,10 @@ impl Tree for Listed<'_> {
 
     fn is_withheld(&self, file: &Path) -> bool {
         file.file_stem().is_some_and(|stem| stem == "secret")
+    }
+
+    fn is_new(&self, file: &Path) -> bool {
+        file.iter().any(|name| name == ".new")
     }
 }
 

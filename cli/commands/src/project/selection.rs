@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 /// The time between two checks for a request.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -28,11 +28,12 @@ pub(super) async fn serve(directory: &Path, selector: Selector, ignored: &Ignore
     let folder = directory.join(BUILD_DIRECTORY).join("selection");
     let [ready, asked, busy] = ["ready", "asked", "busy"].map(|name| Marker(folder.join(name)));
     std::fs::create_dir_all(&folder)?;
+    let began = SystemTime::now();
     // Another build of this project removes the markers when it ends, and perhaps a request among them.
     let has_lost_markers = || ![&ready, &asked, &busy].iter().any(|it| it.0.exists()) && folder.exists();
     // The first list is for a driver that cannot ask, because it runs in a copy of the project.
     loop {
-        let disk = Disk { directory, withheld: ignored.withheld() };
+        let disk = Disk { directory, withheld: ignored.withheld(), began };
         answer(&folder, selector, &disk, &ignored.packing.include)?;
         if_found(std::fs::remove_file(&busy.0))?;
         std::fs::write(&ready.0, "")?;
@@ -61,6 +62,7 @@ fn answer(folder: &Path, selector: Selector, tree: &Disk<'_>, include: &[String]
 struct Disk<'a> {
     directory: &'a Path,
     withheld: BTreeSet<PathBuf>,
+    began: SystemTime,
 }
 
 impl Tree for Disk<'_> {
@@ -85,6 +87,10 @@ impl Tree for Disk<'_> {
     fn is_withheld(&self, file: &Path) -> bool {
         let folder = file.parent().and_then(|folder| resolve(self.directory, folder));
         folder.zip(file.file_name()).is_some_and(|(folder, name)| self.withheld.contains(&folder.join(name)))
+    }
+
+    fn is_new(&self, file: &Path) -> bool {
+        self.directory.join(file).metadata().and_then(|it| it.modified()).is_ok_and(|time| time >= self.began)
     }
 }
 

@@ -13,6 +13,7 @@ import {
 } from "./dependencies.mjs";
 import { mirror, search, select } from "./files.mjs";
 import { managerOf } from "./managers.mjs";
+import { membersOf, nameIn, ownPackages } from "./packages.mjs";
 import { argumentsOf, locate, unpackedImports } from "./program.mjs";
 import { quote } from "./shell.mjs";
 import { plan } from "./start.mjs";
@@ -49,22 +50,37 @@ try {
 /** @param {{entry: string, commands: string[], files: string[]}} settings */
 async function build({ entry, commands, files: embedded }) {
   const manifest = manifestIn(".");
-  const { build: steps, before, program } = plan(entry, { manifest, load });
+  const {
+    build: steps,
+    before,
+    program,
+  } = plan(entry, { manifest, load, find });
   const manager = managerOf(manifest, read, entry);
-  const inputs = inputsOf(manager);
+  const own = ownPackages();
+  const inputs = inputsOf(manager, own);
   const runtimeFolder = await findRuntime(embedded);
 
   provide(manager);
   addToPath("node_modules/.bin");
-  if (steps.length > 0 || manifest.scripts?.postinstall)
+  if (
+    steps.length > 0 ||
+    own.folders.some((it) => manifestIn(it).scripts?.postinstall)
+  )
     installAll(manager, inputs);
-  const { folders, local, addons } = installProduction(manager, inputs);
-  for (const { text, env } of steps)
+  const { folders, local, addons, remarks } = installProduction(
+    manager,
+    inputs,
+    own,
+  );
+  for (const line of remarks) console.error(line);
+  for (const { text, env, folder = "." } of steps)
     run(
       text === "npm run build" ? `${manager.name} run build` : substitute(text),
       {
+        cwd: folder,
         env: {
-          ...packageVariables(manifest),
+          PATH: `${path.resolve(folder, "node_modules/.bin")}${path.delimiter}${process.env.PATH}`,
+          ...packageVariables(manifestIn(folder)),
           ...Object.fromEntries(
             Object.entries(env).map(([name, value]) => [
               name,
@@ -91,21 +107,37 @@ async function build({ entry, commands, files: embedded }) {
   );
   for (const step of before)
     requireJob({ ...step, file: locate(step.file, files) }, others);
-  const unpacked = unpackedImports([main.file, ...others], files);
+  const unpacked = unpackedImports(
+    [
+      main.file,
+      ...others,
+      ...local.map(([, source]) =>
+        path.join(source, manifestIn(source).main ?? "index.js"),
+      ),
+    ],
+    files,
+  );
   if (unpacked.length > 0)
     console.error(
       `warning: the program imports ${unpacked.join(", ")}, which the image lacks\nhint: list the files that hold no secrets in \`include\` under [app]`,
     );
   const typed = [main.file, ...others].filter(needsCompiler);
   if (typed.length > 0) {
+    const folder = main.folder ?? ".";
+    const settings =
+      [path.join(folder, main.env.TS_NODE_PROJECT ?? "tsconfig.json")].find(
+        isFile,
+      ) ??
+      main.env.TS_NODE_PROJECT ??
+      "tsconfig.json";
     // The settings may extend those of a package, and decorators need the types of packages.
     if (
       /"(extends|emitDecoratorMetadata)"/.test(
-        read("tsconfig.json")?.replace(/\/\/.*/g, "") ?? "",
+        read(settings)?.replace(/\/\/.*/g, "") ?? "",
       )
     )
       installAll(manager, inputs);
-    replaceTypeScript(files, typed, main.env.TS_NODE_PROJECT);
+    replaceTypeScript(files, typed, settings);
   }
   warn(files, addons);
 
@@ -120,7 +152,7 @@ async function build({ entry, commands, files: embedded }) {
   const env = {
     HOME: "/app",
     NODE_ENV: "production",
-    ...packageVariables(manifest),
+    ...packageVariables(manifestIn(main.folder ?? ".")),
     ...fixed.env,
   };
   const dependencies = Object.fromEntries(
@@ -156,6 +188,19 @@ function packageVariables({ name, version, config = {} }) {
   );
   return Object.fromEntries(
     plain.map(([key, value]) => [`npm_package_${key}`, String(value)]),
+  );
+}
+
+/** @type {NonNullable<import("./launchers.mjs").Project["find"]>} */
+function find(selector, from = ".") {
+  const folder = path.join(from, selector).replace(/\/$/, "");
+  const members = membersOf(".");
+  // pnpm lets a name omit its scope.
+  return (
+    members.find((it) => nameIn(it) === selector) ??
+    (!folder.startsWith("..") && isFile(`${folder}/package.json`)
+      ? folder
+      : members.find((it) => nameIn(it)?.endsWith(`/${selector}`)))
   );
 }
 

@@ -1,11 +1,13 @@
 // Installs dependencies: all of them in the project if its scripts need them, and those of the image in `.dhow`.
 
+import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import fs from "node:fs";
 import path from "node:path";
 import { fileURLToPath } from "node:url";
 import { findAddons, findInstallScripts } from "./addons.mjs";
-import { unlocked } from "./managers.mjs";
+import { requestsIn, unlocked } from "./managers.mjs";
+import { membersOf, nameIn, outerWorkspace } from "./packages.mjs";
 import {
   addToPath,
   below,
@@ -20,6 +22,7 @@ import {
 } from "./system.mjs";
 
 /** @import { Manager } from "./managers.mjs" */
+/** @import { Packages } from "./packages.mjs" */
 
 /**
  * @typedef {object} Installation
@@ -27,6 +30,7 @@ import {
  * @property {string[]} folders Each `node_modules` of the project and its own packages.
  * @property {[string, string][]} local The places in those that stand for a folder of the project, with that folder.
  * @property {string[][]} addons
+ * @property {string[]} remarks Each build repeats them.
  */
 
 /** The folder with the image's `node_modules`. */
@@ -54,59 +58,27 @@ const UNUSED =
  * Puts the manager on `PATH`, also for the project's scripts.
  * @param {Manager} manager
  */
-export function provide({ name, fallback }) {
-  if (fallback && !succeeds(`command -v ${name} >/dev/null`))
+export function provide({ name, fallback, majors: [first, last] = [0, 0] }) {
+  if (!fallback) return;
+  const asked = spawnSync(name, ["--version"], { encoding: "utf8" });
+  const major = Number.parseInt(asked.stdout, 10);
+  if (!(major >= first && major <= last))
     addToPath(`${tool(...fallback)}/.bin`);
 }
 
 /**
  * Returns the files that decide what gets installed.
  * @param {Manager} manager
+ * @param {Packages} own
  * @returns {string[]}
  */
-export function inputsOf({ lock }) {
-  const { workspaces, dependencies = {} } = manifestIn(".");
-  const isWorkspace =
-    workspaces || /^packages:/m.test(read("pnpm-workspace.yaml") ?? "");
-  const local = Object.entries(dependencies).flatMap(([name, range]) => {
-    const place = /^(?:file:|link:|portal:|(?=\.{0,2}\/))(.+)/.exec(range)?.[1];
-    if (
-      place
-        ? path.relative(".", place).startsWith("..")
-        : /^workspace:/.test(range) && !isWorkspace
-    )
-      throw new Error(
-        `the dependency \`${name}\` is outside the project\nhint: put dhow.toml in the workspace's root, with an \`entry\` such as "node apps/api/dist/main.js"`,
-      );
-    return place
-      ? [place, `${place}/package.json`].map((file) => path.relative(".", file))
-      : [];
-  });
-  const folders = SETTINGS_FOLDERS.flatMap((folder) =>
+export function inputsOf({ lock }, { folders, archives }) {
+  const settings = SETTINGS_FOLDERS.flatMap((folder) =>
     below(folder).map((file) => `${folder}/${file}`),
   );
-  const all = [
-    "package.json",
-    lock ?? "",
-    ...SETTINGS,
-    ...folders,
-    ...local,
-    ...(isWorkspace ? manifests(".") : []),
-  ];
-  return [...new Set(all)].filter(isFile);
-}
-
-/** @type {(folder: string) => string[]} */
-function manifests(folder) {
-  const inner = fs
-    .readdirSync(folder, { withFileTypes: true })
-    .filter(
-      (it) => it.isDirectory() && !/^(\.|node_modules$|dist$)/.test(it.name),
-    );
-  return [
-    path.join(folder, "package.json"),
-    ...inner.flatMap((it) => manifests(path.join(folder, it.name))),
-  ];
+  const manifests = folders.map((it) => path.join(it, "package.json"));
+  const all = [...manifests, lock ?? "", ...SETTINGS, ...settings, ...archives];
+  return all.filter(isFile);
 }
 
 /**
@@ -155,9 +127,10 @@ export function installAll(manager, inputs) {
  * Leaves the folders untouched while their inputs stay the same, so that their layers are not compressed again.
  * @param {Manager} manager
  * @param {string[]} inputs
+ * @param {Packages} own
  * @returns {Installation}
  */
-export function installProduction(manager, inputs) {
+export function installProduction(manager, inputs, own) {
   const [stamp, input] = [
     `${PRODUCTION}/installed.json`,
     digest([...inputs, fileURLToPath(import.meta.url)]),
@@ -171,29 +144,28 @@ export function installProduction(manager, inputs) {
     console.error(
       "note: the project's folder has no lock file, so these are the newest versions that package.json allows",
     );
-  const stale = unlocked(
-    manifestIn(".").dependencies ?? {},
-    manager,
-    (manager.lock && read(manager.lock)) ?? "",
-  );
-  if (stale.length > 0)
-    console.error(
-      `warning: ${manager.lock} does not match package.json for ${stale.join(", ")}, so the image may get other versions\nhint: run \`${manager.name} install\``,
-    );
+  const packages = own.folders;
+  const remarks = outdated(manager, own);
   remove(PRODUCTION);
-  const packages = inputs
-    .filter((file) => path.basename(file) === "package.json")
-    .map(path.dirname);
   try {
     for (const file of inputs)
       fs.cpSync(file, `${PRODUCTION}/${file}`, { dereference: true });
-    // npm and Yarn run some scripts of local packages in spite of their options.
+    // The workspace's root may name a private registry.
+    const shared = `${outerWorkspace()}/.npmrc`;
+    if (isFile(shared))
+      write(`${PRODUCTION}/.npmrc`, `${read(shared)}\n${read(".npmrc") ?? ""}`);
     for (const folder of packages)
       write(
         `${PRODUCTION}/${folder}/package.json`,
-        JSON.stringify({ ...manifestIn(folder), scripts: {} }),
+        JSON.stringify({
+          ...manifestIn(folder),
+          // npm and Yarn run some scripts of local packages in spite of their options.
+          scripts: {},
+          ...(manager.updatesCopy && { devDependencies: {} }),
+        }),
       );
     run(manager.production, { cwd: PRODUCTION });
+    if (manager.updatesCopy && manager.lock) requireLocked(manager.lock);
     if (manifestIn(".").scripts?.postinstall?.includes("patch-package"))
       run("patch-package --error-on-fail", {
         cwd: PRODUCTION,
@@ -209,19 +181,61 @@ export function installProduction(manager, inputs) {
     findInstallScripts(`${PRODUCTION}/${folder}`, addons),
   );
   if (skipped.length > 0)
-    console.error(
+    remarks.push(
       `note: the install scripts of ${skipped.join(", ")} have not run, so the image lacks any file that they make`,
     );
   folders.forEach(prune);
-  const local = placeLocal(folders, packages);
+  const local = placeLocal(folders, own);
   const installation = {
     folders: folders.filter((it) => below(`${PRODUCTION}/${it}`).length > 0),
     local,
     addons,
+    remarks,
     input,
   };
   write(stamp, JSON.stringify(installation));
   return installation;
+}
+
+/**
+ * @param {Manager} manager
+ * @param {Packages} own
+ * @returns {string[]}
+ */
+function outdated(manager, { folders, named }) {
+  const text = (manager.lock && read(manager.lock)) ?? "";
+  const local = [...folders.map(nameIn), ...named.keys()];
+  // The lock file may have nothing of a package for development.
+  const used = folders.filter(
+    (it) => it === "." || [...named.values(), ...membersOf(".")].includes(it),
+  );
+  const stale = used.flatMap((folder) => {
+    const all = Object.entries(manifestIn(folder).dependencies ?? {});
+    const others = all.filter(
+      ([name, range]) =>
+        !local.includes(name) && !/^(file:|\.{0,2}\/)/.test(range),
+    );
+    return unlocked(Object.fromEntries(others), manager, text, folder);
+  });
+  if (stale.length === 0) return [];
+  return [
+    `warning: ${manager.lock} does not match package.json for ${[...new Set(stale)].join(", ")}, so the image may get other versions\nhint: run \`${manager.name} install\``,
+  ];
+}
+
+/**
+ * Refuses an installation that has added to its copy of Yarn's lock file. The entries of patches and folders vary.
+ * @param {string} lock
+ */
+function requireLocked(lock) {
+  const locked = new Set(requestsIn(read(lock) ?? ""));
+  const added = requestsIn(read(`${PRODUCTION}/${lock}`) ?? "").filter(
+    (it) => !locked.has(it) && !/@(file|link|patch|portal|workspace):/.test(it),
+  );
+  if (added.length > 0)
+    throw new Error(
+      `${lock} does not match package.json for ${added.join(", ")}\nhint: run \`yarn install\``,
+    );
 }
 
 /** @param {string} folder */
@@ -241,17 +255,14 @@ function prune(folder) {
 /**
  * Gives each of the project's own packages one folder in the top `node_modules`, because a link cannot leave its layer.
  * @param {string[]} folders
- * @param {string[]} packages
+ * @param {Packages} own
  * @returns {[string, string][]}
  */
-function placeLocal(folders, packages) {
-  const direct = Object.entries(manifestIn(".").dependencies ?? {});
+function placeLocal(folders, { folders: packages, named }) {
   /** @type {[string, string][]} */
   const local = [];
   for (const source of packages.filter((it) => it !== ".")) {
-    const alias = direct.find(
-      ([, range]) => path.relative(source, range.replace(/^\w+:/, "")) === "",
-    );
+    const alias = [...named].find(([, place]) => place === source);
     const name = alias?.[0] ?? manifestIn(source).name ?? path.basename(source);
     const links = folders
       .map((folder) => `${PRODUCTION}/${folder}/${name}`)

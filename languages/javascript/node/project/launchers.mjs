@@ -7,6 +7,8 @@ import { leadingOptions, quote } from "./shell.mjs";
  * @typedef {object} Project
  * @property {import("./system.mjs").Manifest & {nodemonConfig?: object}} manifest
  * @property {(file: string) => any} load Returns the settings in a JSON file or a module, if it exists.
+ * @property {string} [folder] The member of the workspace that the other two describe.
+ * @property {(selector: string, from?: string) => string | undefined} [find] Returns a package's folder, by its name or path.
  */
 
 /** @typedef {(args: string[], project: Project) => string} Launcher */

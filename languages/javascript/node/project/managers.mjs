@@ -4,13 +4,15 @@
  * @typedef {object} Manager
  * @property {string} name
  * @property {string} [lock]
- * @property {[string, string]} [fallback] The package and version that provide it if it is not installed.
+ * @property {[string, string]} [fallback] The package and version that provide it if no suitable one is installed.
+ * @property {[number, number]} [majors] The first and last suitable major version.
+ * @property {boolean} [updatesCopy] Whether `production` needs manifests without `devDependencies`, and updates its lock file.
  * @property {string} all Installs all dependencies.
  * @property {string} [withoutScripts] Its name for `--ignore-scripts`.
  * @property {string} production Installs the production dependencies as plain folders, in a copy of the project.
  */
 
-const LOCKS = [
+export const LOCKS = [
   ["pnpm", "pnpm-lock.yaml"],
   ["npm", "npm-shrinkwrap.json"],
   ["npm", "package-lock.json"],
@@ -19,6 +21,9 @@ const LOCKS = [
 
 /** @type {Record<string, string>} */
 const PNPM_BY_LOCK_VERSION = { 5: "7", 6: "8" };
+
+/** @type {Record<string, string>} */
+const YARN_BY_LOCK_VERSION = { 4: "2", 5: "3", 6: "3" };
 
 /**
  * @param {import("./system.mjs").Manifest} manifest
@@ -52,11 +57,13 @@ export function managerOf(manifest, read, entry = "") {
     };
   }
   if (name === "pnpm") {
+    const exact = pinned ?? PNPM_BY_LOCK_VERSION[format];
     const install = `pnpm install ${lock ? "--frozen-lockfile" : "--no-lockfile"} --config.confirm-modules-purge=false`;
     return {
       name,
       lock,
-      fallback: [name, pinned ?? PNPM_BY_LOCK_VERSION[format] ?? "10"],
+      fallback: [name, exact ?? "10"],
+      majors: majorsOf(exact, lock ? 9 : 7),
       all: `${install} --prod=false`,
       production: `${install} --prod --config.node-linker=hoisted --ignore-scripts`,
     };
@@ -65,14 +72,21 @@ export function managerOf(manifest, read, entry = "") {
     text.includes("\n__metadata:") ||
     Number.parseInt(pinned ?? "1", 10) > 1
   ) {
+    const [, revision] = /\n__metadata:\s+version: (\d+)/.exec(text) ?? [];
+    const exact = pinned ?? YARN_BY_LOCK_VERSION[revision];
     return {
       name,
       lock,
-      fallback: ["@yarnpkg/cli-dist", pinned ?? "4"],
-      all: "yarn install --immutable",
-      withoutScripts: "--mode=skip-build",
+      fallback: ["@yarnpkg/cli-dist", exact ?? "4"],
+      majors: majorsOf(exact, 4),
+      all: lock ? "yarn install --immutable" : "yarn install",
+      withoutScripts: exact?.startsWith("2")
+        ? "--skip-builds"
+        : "--mode=skip-build",
+      // `workspaces focus` needs a plugin before Yarn 4, and does not check the lock file.
       production:
-        "YARN_ENABLE_SCRIPTS=false YARN_NODE_LINKER=node-modules yarn workspaces focus --all --production",
+        "touch yarn.lock && YARN_ENABLE_SCRIPTS=false YARN_ENABLE_IMMUTABLE_INSTALLS=false YARN_NODE_LINKER=node-modules yarn install",
+      updatesCopy: true,
     };
   }
   // The version of Node.js on this machine says nothing about the runtime's.
@@ -82,32 +96,62 @@ export function managerOf(manifest, read, entry = "") {
     name,
     lock,
     fallback: [name, pinned ?? "1"],
+    majors: [1, 1],
     all: `${install} --production=false`,
     production: `${install} --production --ignore-scripts`,
   };
 }
 
+/** @type {(version: string | undefined, oldest: number) => [number, number]} */
+function majorsOf(version, oldest) {
+  const major = Number.parseInt(version ?? "", 10);
+  return major ? [major, major] : [oldest, Infinity];
+}
+
 /**
- * Returns the dependencies whose range the lock file lacks. Only npm and Yarn 1 install such a project.
+ * Returns the dependencies from a registry whose range the lock file lacks. Only npm and Yarn 1 install such a project.
  * @param {Record<string, string>} dependencies
  * @param {Manager} manager
  * @param {string} text
+ * @param {string} folder That of the package which has them.
  * @returns {string[]}
  */
-export function unlocked(dependencies, { name, lock }, text) {
+export function unlocked(dependencies, { name, lock }, text, folder = ".") {
   const wanted = Object.entries(dependencies);
   if (lock && name === "npm") {
     const { packages, dependencies: first = {} } = JSON.parse(text);
-    const { dependencies: plain, optionalDependencies } = packages?.[""] ?? {};
-    const ranges = { ...optionalDependencies, ...plain };
+    const own = packages?.[folder === "." ? "" : folder];
+    if (!own && folder !== ".") return [];
+    const ranges = { ...own?.optionalDependencies, ...own?.dependencies };
     return wanted
-      .filter(([it, range]) => (packages ? ranges[it] !== range : !first[it]))
+      .filter(([it, range]) =>
+        packages ? ranges[it] !== range : !allows(range, first[it]?.version),
+      )
       .map(([it]) => it);
   }
   if (!text.includes("# yarn lockfile v1")) return [];
-  // Packages of a workspace have no entry.
+  const locked = requestsIn(text);
   return wanted
-    .filter(([it]) => text.includes(`\n${it}@`) || text.includes(`"${it}@`))
-    .filter(([it, range]) => !text.includes(`${it}@${range}`))
+    .filter(([it, range]) => !locked.includes(`${it}@${range}`))
     .map(([it]) => it);
+}
+
+/**
+ * npm's first format has no ranges. This notices the usual change, which raises the start of a range.
+ * @param {string} range
+ * @param {string} [version]
+ */
+function allows(range, version) {
+  const start = /^(?:[~^]|>=)?(\d+\.\d+\.\d+)$/.exec(range)?.[1] ?? "";
+  return version && start.localeCompare(version, "en", { numeric: true }) <= 0;
+}
+
+/**
+ * Returns each `NAME@RANGE` in a lock file of Yarn.
+ * @param {string} text
+ * @returns {string[]}
+ */
+export function requestsIn(text) {
+  const lines = text.replaceAll('"', "").match(/^[^\s#].*@.*(?=:\r?$)/gm) ?? [];
+  return lines.flatMap((line) => line.split(", "));
 }

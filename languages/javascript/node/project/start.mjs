@@ -6,7 +6,7 @@ import { leadingOptions, parse, quote } from "./shell.mjs";
 import { hasVariable, unmark } from "./variables.mjs";
 
 /** @import { Project } from "./launchers.mjs" */
-/** @typedef {import("./shell.mjs").Step & {env: Record<string, string>, script?: string}} Step */
+/** @typedef {import("./shell.mjs").Step & {env: Record<string, string>, script?: string, folder?: string}} Step */
 
 /**
  * @typedef {object} Program
@@ -14,6 +14,7 @@ import { hasVariable, unmark } from "./variables.mjs";
  * @property {string} file
  * @property {string[]} args
  * @property {Record<string, string>} env
+ * @property {string} [folder] The working directory, if it is a member of the workspace.
  */
 
 /** More levels of scripts and launchers mean that one runs itself. */
@@ -31,6 +32,15 @@ const BUILD_TOOL =
 /** Steps that the build makes needless. In a POSIX shell, `set A=b` sets no variable. */
 const NEEDLESS =
   /^((clear|echo|set|true|pm2 (logs?|save))( |$)|cd \.\/?$|(npm|pnpm|yarn)( (ci|i|install)( -\S+)*)?$)/;
+
+/** The options that select a package, for each manager. Each takes a name or a folder. */
+const SELECTORS = new Map([
+  ["npm", /^(-w|-C|--workspace|--prefix)(=|$)/],
+  ["pnpm", /^(-F|-C|--filter|--dir|--prefix)(=|$)/],
+  ["yarn", /^(workspace$|--cwd(=|$))/],
+]);
+
+const FOR_ALL = /^(-ws|--workspaces|--recursive|workspaces)$/;
 
 /** Options for development, and for the TypeScript that the build compiles. */
 const DROPPED = /^--(watch|inspect|experimental-(strip|transform)-types)/;
@@ -65,10 +75,9 @@ export function plan(command, project) {
     const last = steps.pop();
     if (!last || isOfBuild(last))
       throw new Error(`\`${command}\` starts no program`);
-    const [build, own] = [
-      steps.filter(isOfBuild),
-      project.manifest.scripts?.build,
-    ];
+    const build = steps.filter(isOfBuild);
+    const folder = project.manifest.scripts?.build ? undefined : last.folder;
+    const own = within(project, folder).manifest.scripts?.build;
     if (
       own &&
       !/^(docker|podman)\b/.test(own) &&
@@ -79,6 +88,7 @@ export function plan(command, project) {
         words: [],
         env: {},
         script: "build",
+        folder,
       });
     return {
       build,
@@ -124,7 +134,10 @@ function expand(command, inherited, project, place) {
       /^(\.\/)?node_modules\/\.bin\/|^(\/usr)?(\/local)?\/s?bin\//,
       "",
     );
-    const [plain, [program, ...args]] = [{ ...step, words, env }, words];
+    const [plain, [program, ...args]] = [
+      { ...step, words, env, folder: project.folder },
+      words,
+    ];
     if (step.obstacle || isOfBuild(plain)) return plain;
     if (NEEDLESS.test(words.join(" "))) return [];
     if (Object.hasOwn(LAUNCHERS, program))
@@ -140,29 +153,32 @@ function expand(command, inherited, project, place) {
 
 /**
  * @param {Step} step A call of a package manager.
- * @param {Project} project
+ * @param {Project} outer
  * @param {{depth: number, isLast: boolean}} place
  * @returns {Step[]}
  */
-function expandScript(step, project, place) {
+function expandScript(step, outer, place) {
   const {
     words: [manager, ...words],
     env,
   } = step;
-  /** @type {Record<string, string | undefined>} */
-  const scripts = { start: "node server.js", ...project.manifest.scripts };
-  while (/^(run|run-script|--run|-s|--silent)$/.test(words[0])) words.shift();
+  const [selector, ...others] = takeSelectors(manager, words);
+  while (/^(run$|run-script$|-(?!-$))/.test(words[0] ?? "")) words.shift();
   const [name, ...rest] = words;
   const end = rest.includes("--") ? rest.indexOf("--") : rest.length;
+  const isForAll = step.words.some((word) => FOR_ALL.test(word));
+  if (!place.isLast && BUILD_SCRIPT.test(name))
+    return [{ ...step, script: selector || isForAll ? "" : name }];
+  const member = selector ? outer.find?.(selector, outer.folder) : outer.folder;
+  if (isForAll || others.length > 0 || (selector && !member))
+    throw new Error(
+      `\`${step.text}\` does not name one package of the workspace`,
+    );
+  const project = within(outer, member);
   if (name === "exec")
     return expand(quote(["npx", ...rest]), env, project, place);
-  const isElsewhere = [name, ...rest.slice(0, end)].some((word) =>
-    /^(-[wCF]|--(prefix|workspaces?|filter|cwd|dir)|workspace)(=|$)/.test(word),
-  );
-  if (!place.isLast && BUILD_SCRIPT.test(name))
-    return [{ ...step, script: isElsewhere ? "" : name }];
-  if (isElsewhere)
-    throw new Error(`\`${step.text}\` runs a script of another package`);
+  /** @type {Record<string, string | undefined>} */
+  const scripts = { start: "node server.js", ...project.manifest.scripts };
   if (!Object.hasOwn(scripts, name)) {
     if (manager === "npm")
       throw new Error(`package.json has no script \`${name}\``);
@@ -188,6 +204,33 @@ function expandScript(step, project, place) {
 }
 
 /**
+ * Removes the options that select packages, and returns their values. Only npm takes some after the script's name.
+ * @param {string} manager
+ * @param {string[]} words
+ * @returns {string[]}
+ */
+function takeSelectors(manager, words) {
+  const found = [];
+  for (let at = 0; at < words.length && words[at] !== "--"; ) {
+    if (SELECTORS.get(manager)?.test(words[at])) {
+      const [, value] = words.splice(at, 1)[0].split(/=(.*)/s);
+      found.push(value ?? words.splice(at, 1)[0] ?? "");
+    } else if (manager === "npm" || /^(-|run$)/.test(words[at])) at++;
+    else break;
+  }
+  return found;
+}
+
+/** @type {(project: Project, folder?: string) => Project} */
+function within(project, folder) {
+  if (!folder || folder === project.folder) return project;
+  /** @type {Project["load"]} */
+  const load = (file) =>
+    project.load(path.join(path.relative(project.folder ?? ".", folder), file));
+  return { ...project, folder, load, manifest: load("package.json") };
+}
+
+/**
  * @param {Step} step
  * @returns {Program}
  */
@@ -195,6 +238,7 @@ function toProgram({
   text,
   words,
   obstacle,
+  folder = ".",
   env: { NODE_OPTIONS = "", ...env },
 }) {
   const [name, ...args] = words;
@@ -206,6 +250,10 @@ function toProgram({
     name === "node"
       ? args
       : [name.includes("/") ? name : `node_modules/.bin/${name}`, ...args];
+  // The runtime reads this variable itself.
+  const [first] = leadingOptions(own, NODE_VALUED).rest;
+  if (/^\$\{NODE_OPTIONS:?-?\}$/.test(unmark(first ?? "")))
+    own.splice(own.indexOf(first), 1);
   const {
     options,
     rest: [file, ...rest],
@@ -223,10 +271,27 @@ function toProgram({
     throw new Error(
       `\`${text}\` has a variable in its file or in an option of Node.js`,
     );
+  /** @type {(file: string) => string} */
+  const fromTop = (file) =>
+    path.posix.join(
+      file.startsWith("/") ? "" : folder,
+      file.replace(/^\/app\//, ""),
+    );
   return {
-    options: options.filter(([option]) => !DROPPED.test(option)),
-    file: path.posix.normalize(file.replace(/^\/app\//, "")),
+    options: options
+      .filter(([option]) => !DROPPED.test(option))
+      // Node.js reads these files before it runs any module.
+      .map(([option, value]) =>
+        value && option.startsWith("--env-file")
+          ? [option, fromTop(value)]
+          : [option, value],
+      ),
+    // The image has the packages in one place.
+    file: file.startsWith("node_modules/")
+      ? path.posix.normalize(file)
+      : fromTop(file),
     args: rest,
     env,
+    ...(folder !== "." && { folder }),
   };
 }

@@ -11,7 +11,7 @@ import path from "node:path";
  * @property {string} [type]
  * @property {string} [main]
  * @property {string} [packageManager]
- * @property {unknown} [workspaces]
+ * @property {string[] | {packages?: string[]}} [workspaces]
  * @property {string[]} [cpu]
  * @property {Record<string, unknown>} [config]
  * @property {Record<string, string>} [scripts]
@@ -19,6 +19,9 @@ import path from "node:path";
  * @property {Record<string, string>} [devDependencies]
  * @property {Record<string, string>} [peerDependencies]
  * @property {Record<string, string>} [optionalDependencies]
+ * @property {Record<string, unknown>} [overrides]
+ * @property {Record<string, unknown>} [resolutions]
+ * @property {{overrides?: Record<string, unknown>}} [pnpm]
  */
 
 /**

@@ -53,14 +53,15 @@ export function substitute(word) {
 }
 
 /**
- * Moves whatever has a variable from a program into the text of a module that runs before it.
+ * Moves the working directory, and whatever has a variable, from a program into the text of a module that runs before it.
  * @param {import("./start.mjs").Program} program
  * @returns {{program: import("./start.mjs").Program, preload?: string}}
  */
 export function defer(program) {
   const all = Object.entries(program.env);
   const late = all.filter(([, value]) => hasVariable(value));
-  if (late.length === 0 && !program.args.some(hasVariable)) return { program };
+  if (late.length === 0 && !program.args.some(hasVariable) && !program.folder)
+    return { program };
   /** @type {(word: string) => string} */
   const value = (word) => `substitute(${JSON.stringify(word)})`;
   // A shell splits a variable without quotes into words, of which there may be none.
@@ -73,6 +74,9 @@ export function defer(program) {
     substitute,
     `process.argv.push(${args});`,
     ...late.map(([name, word]) => `process.env.${name} = ${value(word)};`),
+    ...(program.folder
+      ? [`process.chdir(${JSON.stringify(program.folder)});`]
+      : []),
   ];
   const env = Object.fromEntries(all.filter((it) => !late.includes(it)));
   return {

@@ -12,6 +12,7 @@ import {
   findInstallScripts,
 } from "../../node/project/addons.mjs";
 import { managerOf, unlocked } from "../../node/project/managers.mjs";
+import { membersOf, ownPackages } from "../../node/project/packages.mjs";
 import { unpackedImports } from "../../node/project/program.mjs";
 import { plan } from "../../node/project/start.mjs";
 import { below, read, remove, write } from "../../node/project/system.mjs";
@@ -20,6 +21,9 @@ import { defer } from "../../node/project/variables.mjs";
 const SETTINGS = {
   "pm2.json": {
     apps: [{ script: "a.js", args: "-v", env: { A: 1 }, env_live: { A: 2 } }],
+  },
+  "apps/api/package.json": {
+    scripts: { build: "tsc", serve: "node --env-file e a" },
   },
   "two.json": { apps: [{}, {}] },
   "watch.json": { exec: "ts-node a.ts" },
@@ -30,6 +34,7 @@ function planned(start, scripts) {
   const project = {
     manifest: { scripts: { ...(start && { start }), ...scripts } },
     load: (file) => SETTINGS[file],
+    find: (name) => (name.endsWith("api") ? "apps/api" : undefined),
   };
   const { build, before, program } = plan("npm start", project);
   const show = ({ env, options, file, args }) =>
@@ -62,6 +67,18 @@ test("a start script becomes build steps and one program", () => {
     ["npm run serve --silent -- -v", "a -v", { serve: "node a" }],
     ["nodemon -L a.js --watch src -v", "a.js -v"],
     ["nodemon", "."],
+    ["node -r c $NODE_OPTIONS a", "-r c a"],
+    ["npm --no-fund run serve", "a", { serve: "node a" }],
+    ...[
+      "pnpm --filter api run serve -v",
+      "pnpm run --dir=apps/api serve -v",
+      "npm run serve -w api -- -v",
+      "yarn workspace api serve -v",
+    ].map((start) => [
+      start,
+      "[npm run build] --env-file apps/api/e apps/api/a -v",
+    ]),
+    ["pnpm -F api build && node a", "[pnpm -F api build] a"],
     ["nodemon -e ts --exec 'ts-node -T' a.ts", "a.ts"],
     ["nodemon --config watch.json", "a.ts"],
     ["npx tsx watch --clear-screen=false a.ts", "a.ts"],
@@ -102,7 +119,8 @@ test("a start script that one process cannot run is refused", () => {
     ["concurrently a b", /child processes/],
     ["pm2 start two.json", /exactly one/],
     ["npm start", /runs itself/],
-    ["npm start -w api", /another package/],
+    ["npm start -w absent", /does not name one package/],
+    ["npm start --workspaces", /does not name one package/],
     ["npm run absent", /no script `absent`/],
     ["tsc", /starts no program/],
   ])
@@ -132,6 +150,7 @@ test("the lock file chooses the package manager", () => {
       "yarn@1.2.3",
     ],
     [{ "yarn.lock": "\n__metadata:" }, "", "@yarnpkg/cli-dist@4"],
+    [{ "yarn.lock": "\n__metadata:\n  version: 6" }, "", "@yarnpkg/cli-dist@3"],
     [{ "pnpm-lock.yaml": "lockfileVersion: '6.0'" }, "", "pnpm@8"],
   ]) {
     const { name, fallback } = managerOf(
@@ -153,6 +172,29 @@ function folderWith(context, files) {
     );
   return root;
 }
+
+test("a member of a workspace does not take its sibling from the registry", (context) => {
+  const root = folderWith(context, {
+    "package.json": { workspaces: ["./apps/*", "libs/**"] },
+    "apps/a/package.json": { dependencies: { prices: "*" } },
+    "apps/b/package.json": { dependencies: { other: "*" } },
+    "libs/x/prices/package.json": { name: "prices" },
+    "other/package.json": { name: "other", dependencies: { prices: "*" } },
+  });
+  const before = process.cwd();
+  context.after(() => process.chdir(before));
+  process.chdir(`${root}/apps/a`);
+  assert.throws(ownPackages, /`prices` is outside the project/);
+  for (const folder of ["apps/b", "other"]) {
+    process.chdir(`${root}/${folder}`);
+    assert.deepEqual(ownPackages().folders, ["."]);
+  }
+  process.chdir(root);
+  const list =
+    "packages:\n  # all\n- 'apps/{a,b}'\n\n-  libs/*/* # too\nb:\n- other";
+  write("pnpm-workspace.yaml", list);
+  assert.deepEqual(membersOf("."), ["apps/a", "apps/b", "libs/x/prices"]);
+});
 
 test("a needed addon is named with the package that brings it", (context) => {
   const root = folderWith(context, {
@@ -283,8 +325,13 @@ test("a lock file that lacks a range is noticed", () => {
   const root = { dependencies: { a: "^1.0.0", b: "^1.0.0" } };
   for (const [name, text, stale] of [
     ["npm", JSON.stringify({ packages: { "": root } }), ["b"]],
-    ["npm", JSON.stringify({ dependencies: { b: {} } }), ["a"]],
+    [
+      "npm",
+      JSON.stringify({ dependencies: { b: { version: "2.10.0" } } }),
+      ["a"],
+    ],
     ["yarn", "# yarn lockfile v1\na@^1.0.0:\nb@^1.0.0:", ["b"]],
+    ["yarn", '# yarn lockfile v1\n"b@^1.0.0", b@^2.0.0:', ["a"]],
     ["pnpm", "lockfileVersion: 9", []],
   ])
     assert.deepEqual(unlocked(wanted, { name, lock: "lock" }, text), stale);

@@ -13,7 +13,7 @@ from unittest import mock
 
 from test_packages import PURE, SOURCES, wheel
 
-from dhow_build import packages, tools
+from dhow_build import packages, rust, tools
 from dhow_build.system import Failure
 
 NAMES = ("dir", "file", "git", "index")
@@ -141,7 +141,8 @@ class Sources(unittest.TestCase):
             "UV_INDEX_URL": f"{cls.root.as_uri()}/public",
         }
         cls.enterClassContext(mock.patch.dict(os.environ, variables))
-        # It takes most of the time, and has its own tests.
+        # These take most of the time, and have their own tests.
+        cls.enterClassContext(mock.patch.object(rust, "version", return_value=""))
         cls.enterClassContext(mock.patch.object(packages, "_install_for_host"))
 
     def setUp(self):
