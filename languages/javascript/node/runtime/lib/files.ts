@@ -1,6 +1,7 @@
 // The system calls below upstream's `fs`, with the names and results that it expects.
 
 import * as upstream from "__wasm_rquickjs_builtin/fs_native";
+import { validateInteger } from "__wasm_rquickjs_builtin/internal/validators";
 import { fileURLToPath } from "__wasm_rquickjs_builtin/url";
 import { write as writeOutput } from "./native/engine.js";
 import * as system from "./native/files.js";
@@ -214,6 +215,19 @@ function write(
   };
 }
 
+function writePart(
+  fd: number,
+  bytes: Uint8Array,
+  offset: number,
+  length: number | null,
+  position: Position,
+): ReturnType<typeof write> {
+  const count = length ?? bytes.length;
+  validateInteger(offset, "offset", 0);
+  validateInteger(count, "length", 0);
+  return write(fd, bytes.subarray(offset, offset + count), position);
+}
+
 function copy(from: Path, to: Path): Failure | undefined {
   // Upstream would empty a file that is copied onto itself.
   const target = stat(to).stat;
@@ -259,18 +273,7 @@ export default {
   fs_open: open,
   fs_close: close,
   fs_read: read,
-  fs_write_buffer: (
-    fd: number,
-    bytes: Uint8Array,
-    offset: number,
-    length: number | null,
-    position: Position,
-  ) =>
-    write(
-      fd,
-      bytes.subarray(offset, offset + (length ?? bytes.length)),
-      position,
-    ),
+  fs_write_buffer: writePart,
   fs_write_string: (
     fd: number,
     data: string,

@@ -22,6 +22,14 @@ async function main() {
     ],
     [() => fs.statSync("a/"), { code: "ENOTDIR" }],
     [() => fs.rmSync("folder"), { code: "ERR_FS_EISDIR" }],
+    [
+      () => fs.cpSync("folder", "folder/in", { recursive: true }),
+      { code: "ERR_FS_CP_EINVAL" },
+    ],
+    [
+      () => fs.writeSync(1, Buffer.from("abc"), -1),
+      { code: "ERR_OUT_OF_RANGE" },
+    ],
     [() => fs.linkSync("folder", "link"), { code: "EPERM" }],
     [() => fs.writeFileSync("a", {}), { code: "ERR_INVALID_ARG_TYPE" }],
     [() => fs.promises.readFile("folder"), { code: "EISDIR" }],

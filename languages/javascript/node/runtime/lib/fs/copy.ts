@@ -1,7 +1,7 @@
 // `fs.cp`.
 
 import type * as Fs from "node:fs";
-import { dirname } from "node:path";
+import { dirname, resolve } from "node:path";
 import { createSystemError } from "__wasm_rquickjs_builtin/internal/fs/shared";
 import { validateFunction } from "__wasm_rquickjs_builtin/internal/validators";
 import { builtin } from "../builtin.js";
@@ -37,6 +37,13 @@ export function cpSync(
     throw unsupported(
       "fs.cp with an asynchronous filter, preserveTimestamps or a symbolic link",
     );
+  if (`${resolve(to)}/`.startsWith(`${resolve(from)}/`))
+    throw createSystemError({
+      code: "ERR_FS_CP_EINVAL",
+      message: "Cannot copy a path onto or into itself",
+      syscall: "cp",
+      path: to,
+    });
   if (stats.isDirectory()) {
     if (!recursive)
       throw createSystemError({
