@@ -23,6 +23,9 @@ func warn(packages []listed, adapted map[string]listed) {
 		if text, isKnown := pitfalls[p.ImportPath]; isKnown {
 			found[p.ImportPath] = text
 		}
+		if m := p.Module; m != nil && drivers[m.Path] != "" && m.Replace != nil && m.Replace.Path != m.Path {
+			found[m.Path] = "is Dhow's own driver, and not its replacement " + m.Replace.Path + " from go.mod or go.work"
+		}
 		if p.Module == nil || len(p.IgnoredGoFiles) == 0 || drivers[p.Module.Path] != "" || p.ImportPath == unixPackage {
 			continue
 		}

@@ -68,6 +68,18 @@ func TestProjects(t *testing.T) {
 	}
 }
 
+func TestAForkOfADriverIsNotReplacedSilently(t *testing.T) {
+	const driver = "github.com/mattn/go-sqlite3"
+	defer func(original *os.File) { os.Stderr = original }(os.Stderr)
+	for replacement, isFork := range map[string]bool{driver: false, "./cipher": true} {
+		os.Stderr = must(os.Create(filepath.Join(t.TempDir(), "messages")))
+		warn([]listed{{ImportPath: driver, Module: &module{Path: driver, Replace: &module{Path: replacement}}}}, nil)
+		if got := string(must(os.ReadFile(os.Stderr.Name()))); strings.Contains(got, "not its replacement") != isFork {
+			t.Errorf("%s: %s", replacement, got)
+		}
+	}
+}
+
 func TestFilesThatDockerLacks(t *testing.T) {
 	project := tree{
 		"go.mod": "module app\n\ngo 1.21\n",
