@@ -3,6 +3,7 @@
 import modules from "node:module";
 import path from "node:path";
 import { runtime } from "../runtime/find.mjs";
+import { toolchain } from "../runtime/make/program.mjs";
 import { describeAddons } from "./addons.mjs";
 import {
   inputsOf,
@@ -38,13 +39,16 @@ const IMAGE = ".dhow/image";
 /** The runtime of a release, from the binary's folder: after an installation, and in the archive. */
 const RELEASED = ["../share/dhow-node-runtime", "node-runtime"];
 
+/** The exit code by which `dhow doctor` tells a missing tool from a failure. */
+const MISSING_TOOL = 127;
+
 try {
   await build(JSON.parse(read(".dhow/node-settings.json") ?? ""));
 } catch (error) {
   // Any other type is a fault of this program, and keeps its stack.
   if (error?.constructor !== Error) throw error;
   console.error(`error: ${/** @type {Error} */ (error).message}`);
-  process.exitCode = 1;
+  process.exitCode ||= 1;
 }
 
 /** @param {{entry: string, commands: string[], files: string[]}} settings */
@@ -224,7 +228,21 @@ function findRuntime(embedded) {
     : [];
   process.env.DHOW_NODE_RUNTIME ||=
     folders.find((folder) => isFile(`${folder}/app.wasm`)) ?? "";
-  return runtime();
+  return runtime().catch((error) => {
+    if (!process.env.DHOW_NODE_RUNTIME && !canBuildRuntime())
+      process.exitCode = MISSING_TOOL;
+    throw error;
+  });
+}
+
+/** @returns {boolean} */
+function canBuildRuntime() {
+  try {
+    toolchain();
+    return true;
+  } catch {
+    return false;
+  }
 }
 
 /**
