@@ -296,7 +296,7 @@ pub(crate) async fn until_loaded(session: &Session, pods: &str, is_new: impl Fn(
         let statistics = start::statistics(&summary, pod).filter(|it| !start::has_clients(it));
         let Some(cpu) = statistics.and_then(start::cpu_time) else { return };
         samples.add(Sample { age: began.elapsed(), cpu, has_slept: None });
-        if samples.has_waited(Duration::ZERO) {
+        if samples.has_waited(start::WINDOW) {
             return;
         }
         tokio::time::sleep(start::WINDOW).await;

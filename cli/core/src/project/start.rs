@@ -16,6 +16,9 @@ const IDLE_SHARE: f64 = 0.002;
 const SLEEPING_SHARE: f64 = 0.25;
 const POLLING_SHARE: f64 = 0.02;
 
+/// In the latter case it may also be loading on a busy machine, so such time counts less.
+const POLLING_DIVISOR: u32 = 10;
+
 /// The samples of one Pod.
 #[derive(Default)]
 pub struct Start {
@@ -51,10 +54,12 @@ impl Start {
             Some(false) => IDLE_SHARE,
             None => POLLING_SHARE,
         };
-        self.is_waiting = used.div_duration_f64(elapsed) <= share_max;
+        let share = used.div_duration_f64(elapsed);
+        let divisor = if sample.has_slept.is_none() && share > IDLE_SHARE { POLLING_DIVISOR } else { 1 };
+        self.is_waiting = share <= share_max;
         if self.is_waiting {
             // A longer time means that the whole machine has stalled.
-            self.waited += elapsed.min(2 * WINDOW);
+            self.waited += elapsed.min(2 * WINDOW) / divisor;
         }
     }
 
