@@ -154,8 +154,9 @@ impl<'a> Application<'a> {
         let project = Rc::new(Project::read(folder));
         let mut found: Vec<_> = used.into_iter().map(|it| Self::new(folder, host, &project, it, entry)).collect();
         let has_own_build = |it: &Self| {
-            it.first(&it.rules.own_build).is_some()
-                || (it.first(&it.rules.plain_entry).is_some() && !it.is_plain_server())
+            let is_undecided = it.entry.is_none() && it.programs.len() > 1;
+            let is_plain = it.first(&it.rules.plain_entry).is_some() && !it.is_plain_server() && !is_undecided;
+            is_plain || it.first(&it.rules.own_build).is_some()
         };
         if entry.is_none() && found.iter().any(has_own_build) {
             return Err(Unrecognized::OwnBuild);

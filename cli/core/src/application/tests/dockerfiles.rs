@@ -216,6 +216,8 @@ fn a_migration_keeps_all_of_its_words() {
 fn a_doubtful_guess_is_a_question() {
     let advice = examine(GO, |found| found.adoption().is_none().then(|| found.entry_advice())).unwrap().unwrap();
     assert!(advice.ends_with(r#"one of "./cmd/client", "./cmd/daemon""#), "{advice}");
+    let members = ["a/Cargo.toml", "a/src/main.rs", "b/Cargo.toml", "b/src/main.rs", "Cargo.toml"].map(|it| (it, ""));
+    assert_eq!(examine(&members, |found| found.entry), Ok(None));
     let package = r#"{"main": "lib.js", "bin": {"a": "./bin.js"}}"#;
     let adoption = adopt(&[("package.json", package), ("lib.js", ""), ("bin.js", "fs.writeFileSync('dist/a')")]);
     assert_eq!((summary(&adoption).as_str(), adoption.report.questions.len()), ("entry node bin.js", 1));
