@@ -1,6 +1,7 @@
 //! Adds the ports and the written folders that were seen to a project's manifests.
 //!
-//! Nothing is removed, and the only value that is replaced is a port that `dhow init` has guessed.
+//! Nothing is removed, and the only value that is replaced is a port that `dhow init` has guessed. Only the
+//! Deployment with the name of its program is changed, with its Service and its migrations: those that `dhow init` makes.
 
 use super::observation::Observation;
 use super::plan::{Program, Run, selects};
@@ -56,10 +57,14 @@ impl Fix {
             for (run, seen) in own {
                 let Some(workload) = fix.workload(run) else { continue };
                 fix.add_ports(&workload, run, seen, program);
-                folders.extend(seen.unsaved_folders(run));
-                workloads.extend(fix.workload(run));
+                if run.is_first || is_from_init(&workload, program) {
+                    folders.extend(seen.unsaved_folders(run));
+                    workloads.extend(fix.workload(run));
+                }
             }
-            fix.add_mounts(&workloads, &folders, program);
+            if workloads.iter().any(|it| is_from_init(it, program)) {
+                fix.add_mounts(&workloads, &folders, program);
+            }
         }
         fix
     }
@@ -100,9 +105,15 @@ impl Fix {
         let mut change = Change::default();
         let is_first = container["ports"].is_null();
         if let Some(closed) = run.ports.first().filter(|port| !seen.listens_on(**port)) {
-            // It may open that port once it has connected, and a user's own port stays.
-            if !seen.unreached.is_empty() || !program.guessed_ports.contains(closed) {
+            // It may open that port once it has connected.
+            if !seen.unreached.is_empty() {
                 return;
+            }
+            if !program.guessed_ports.contains(closed) || !self.has_only_named_port(workload, *closed) {
+                let file = &workload.file;
+                return self
+                    .left
+                    .push(format!("change port {closed} in {file}, and its uses, because it opens {what}"));
             }
             change.edit(workload, &format!("{CONTAINER}/ports/0"), "containerPort", json!(lowest));
             ports.remove(0);
@@ -119,10 +130,28 @@ impl Fix {
             json!({"name": name(*port), "port": number, "targetPort": name(*port)})
         };
         self.expose(workload, ports.iter().map(exposed).collect(), is_first, &mut change);
-        self.apply(change, what);
+        if is_from_init(workload, program) {
+            self.apply(change, what);
+        } else {
+            self.left.push(format!("{} does not declare {what}. If it has clients there, add:\n{change}", run.label));
+        }
     }
 
-    /// Adds ports to the workload's Service. One that is open to the outside gets none, and a deleted one stays so.
+    /// Checks that the first port is named as by `dhow init`, and that no probe or Service has its number.
+    fn has_only_named_port(&self, workload: &Document, port: u16) -> bool {
+        let template = &workload.object["spec"]["template"];
+        let container = &template["spec"]["containers"][0];
+        let probes = ["readinessProbe", "livenessProbe", "startupProbe"].map(|probe| container[probe].as_object());
+        let mut actions = probes.into_iter().flatten().flat_map(|probe| probe.values());
+        let services = self.documents("Service");
+        let selecting = services.iter().filter(|it| selects(&it.object, template));
+        let mut targets = selecting.flat_map(|it| meta::list(&it.object, "spec.ports"));
+        container["ports"][0]["name"] == "http"
+            && !actions.any(|action| action["port"] == port)
+            && !targets.any(|it| *it.get("targetPort").unwrap_or(&it["port"]) == port)
+    }
+
+    /// Adds ports to the Service of `dhow init`. One that is open to the outside gets none, and a deleted one stays so.
     fn expose(&self, workload: &Document, mut ports: Vec<Tree>, may_create: bool, change: &mut Change) {
         let services = self.documents("Service");
         let name = meta::name(&workload.object);
@@ -131,7 +160,7 @@ impl Fix {
         if let Some(service) = own.filter(|it| selects(&it.object, template)) {
             let present = meta::list(&service.object, "spec.ports");
             let is_extensible = matches!(meta::text(&service.object, "spec.type"), "" | "ClusterIP")
-                && present.iter().all(|port| port["name"].is_string());
+                && present.first().is_some_and(|port| port["name"] == "http" && port["targetPort"] == "http");
             let is_new = |new: &Tree| present.iter().all(|it| it["name"] != new["name"] && it["port"] != new["port"]);
             ports.retain(|port| is_extensible && is_new(port));
             change.edit(service, "/spec", "ports", ports.into());
@@ -141,15 +170,17 @@ impl Fix {
         }
     }
 
-    /// Gives all workloads of a program the same mounts, because a migration writes the files of the server.
+    /// Gives a Deployment and its migrations the same mounts, because a migration writes the files of the server.
     fn add_mounts(&mut self, workloads: &[Document], folders: &BTreeSet<&str>, program: &Program) {
         let Some(first) = workloads.first().filter(|_| !folders.is_empty()) else { return };
         let what = format!("a claim at {}", Vec::from_iter(folders.iter().copied()).join(", "));
         let volume_of = |it: &Document| {
             meta::list(&it.object, "spec.template.spec.volumes").iter().find(|it| it["name"] == VOLUME).cloned()
         };
+        let autoscalers = self.documents("HorizontalPodAutoscaler");
         let is_unsuitable = |it: &Document| {
             meta::int(&it.object, "spec.replicas") > Some(1)
+                || autoscalers.iter().any(|by| by.object["spec"]["scaleTargetRef"]["name"] == meta::name(&it.object))
                 || volume_of(it).is_some_and(|volume| volume["persistentVolumeClaim"].is_null())
         };
         if let Some(workload) = workloads.iter().find(|it| is_unsuitable(it)) {
@@ -229,6 +260,10 @@ impl std::fmt::Display for Change {
         }
         self.objects.iter().try_for_each(|(_, object)| write!(f, "# a new file\n{}", yaml::write_in_order(object)))
     }
+}
+
+fn is_from_init(workload: &Document, program: &Program) -> bool {
+    workload.object["kind"] == "Deployment" && meta::name(&workload.object) == program.name
 }
 
 /// Makes an object with the namespace and labels of a workload.

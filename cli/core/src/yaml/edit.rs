@@ -15,7 +15,7 @@ pub(crate) struct Edit {
     /// The map, as a JSON pointer whose keys need no escapes.
     pub(crate) map: String,
     pub(crate) key: &'static str,
-    /// The items to append to a list, or else the field's value. Only a number replaces an existing value.
+    /// The items to append to a list, or else the field's value. Only a number without a comment is replaced.
     pub(crate) value: Tree,
 }
 
@@ -86,7 +86,8 @@ impl Text {
                 let at = locate(&text, document, &field, Target::Itself)?;
                 let line = &mut edited.lines.get_mut(at.line() - 1)?.now;
                 let (head, tail) = line.split_at(line.char_indices().nth(at.col())?.0);
-                *line = format!("{head}{new}{}", tail.strip_prefix(&old.to_string())?);
+                let rest = tail.strip_prefix(&old.to_string()).filter(|rest| !rest.contains('#'))?;
+                *line = format!("{head}{new}{rest}");
                 *old = new.clone();
             }
             _ => return None,
@@ -102,10 +103,10 @@ impl Text {
         for (index, line) in self.lines.iter().enumerate() {
             let mut near = self.lines.iter().take(index + CONTEXT_LINES + 1).skip(index.saturating_sub(CONTEXT_LINES));
             if !near.any(is_changed) {
-                has_gap = !shown.is_empty();
+                has_gap = true;
                 continue;
             }
-            shown.extend(std::mem::take(&mut has_gap).then(|| "…".to_owned()));
+            shown.extend(std::mem::take(&mut has_gap).then(|| format!("line {}:", index + 1)));
             shown.extend(line.before.iter().filter(|_| is_changed(line)).map(|it| format!("- {}", it.trim_end())));
             shown.push(format!("{} {}", if is_changed(line) { '+' } else { ' ' }, line.now.trim_end()));
         }
@@ -221,7 +222,7 @@ mod tests {
                 json!([3]),
                 Some("a:\n  b:\n    # one\n    - 1\n# two\n    - 2\n    - 3\n"),
             ),
-            ("\u{feff}# é\na: {é: 80, b: 80} # 80\n", json!(3), Some("\u{feff}# é\na: {é: 80, b: 3} # 80\n")),
+            ("\u{feff}# é\na: {é: 80, b: 80}\n", json!(3), Some("\u{feff}# é\na: {é: 80, b: 3}\n")),
             ("a: {b: [1]}\n", json!([2]), None),
             ("a: {c: 1}\n", json!(2), None),
             ("a: &shared\n  c: 1\nz: *shared\n", json!(2), None),

@@ -54,7 +54,7 @@ fn fix(files: &BTreeMap<String, String>, did: &str) -> Fix {
 
 #[test]
 fn what_was_seen_is_added_once() {
-    let own_port = PORT.replace("8080", "9090");
+    let other = format!("---\n{}", DEPLOYMENT.replace("{name: a}", "{name: b}"));
     let public = format!("{SERVICE}  type: NodePort\n");
     let mount = "- {name: claim, mountPath: /app/data, subPath: files/app/data}";
     let claim = "--- \n{kind: PersistentVolumeClaim, metadata: {name: a}}";
@@ -66,8 +66,8 @@ fn what_was_seen_is_added_once() {
         (&[PORT, SERVICE], "[::]:8080 [::]:9100", &[("containerPort: 9100}", 1), ("targetPort: tcp-9100}", 1)]),
         (&[PORT, public.as_str()], "[::]:8080 [::]:9100", &[("containerPort: 9100}", 1), ("+", 1)]),
         (&[PORT], "[::]:8080 [::]:9100", &[("+", 1)]),
-        (&[own_port.as_str(), SERVICE], "[::]:3000", &[("+", 0)]),
         (&[MIGRATION], "/app/data/1/a /app/data/b", &[(mount, 2), ("Recreate", 1), ("kind: PersistentVolumeClaim", 1)]),
+        (&[other.as_str()], "/data/a", &[("mountPath", 1)]),
         (&[claim], "/data/a", &[("claimName: a-files", 1)]),
     ] {
         let mut files = BTreeMap::from([("k8s/a.yaml".to_owned(), format!("{DEPLOYMENT}{}", more.concat()))]);
@@ -84,11 +84,19 @@ fn what_was_seen_is_added_once() {
 
 #[test]
 fn an_unsafe_edit_is_left_to_the_user() {
-    for (more, says) in [
-        ("      volumes: []\n", "# k8s/a.yaml, under `spec.template.spec.containers[0]`\nvolumeMounts:\n  - {name"),
-        ("  replicas: 2\n", "several replicas"),
+    let with = |more: &str| format!("{DEPLOYMENT}{more}");
+    let autoscaler = "--- \n{kind: HorizontalPodAutoscaler, spec: {scaleTargetRef: {name: a}}}";
+    for (text, did, says) in [
+        (with("      volumes: []\n"), "/data/a", "under `spec.template.spec.containers[0]`\nvolumeMounts:\n  - {name"),
+        (with("  replicas: 2\n"), "/data/a", "several replicas"),
+        (with(autoscaler), "/data/a", "several replicas"),
+        (with(&PORT.replace("8080", "9090")), "[::]:3000", "change port 9090"),
+        (with(&PORT.replace("8080", "8080 # mine")), "[::]:3000", "containerPort: 3000"),
+        (with(PORT) + "          livenessProbe: {tcpSocket: {port: 8080}}\n", "[::]:3000", "change port 8080"),
+        (with(PORT) + &SERVICE.replace("targetPort: http", "targetPort: 8080"), "[::]:3000", "change port 8080"),
+        (DEPLOYMENT.replace("{name: a}", "{name: b}"), "[::]:6060 /data/a", "deployment/b does not declare port 6060"),
     ] {
-        let fix = fix(&BTreeMap::from([("k8s/a.yaml".to_owned(), format!("{DEPLOYMENT}{more}"))]), "/data/a");
+        let fix = fix(&BTreeMap::from([("k8s/a.yaml".to_owned(), text)]), did);
         assert!(fix.changed_files().count() == 0 && fix.left[0].contains(says), "{:?}", fix.left);
     }
 }
