@@ -4,10 +4,10 @@ use crate::libraries::{Graph, LISTING, Need};
 use crate::recipe::Read;
 use std::collections::BTreeMap;
 
-/// Prints a line for each package outside tests: its module or `.`, its path, and its imports. `go.mod` also lists the
+/// Prints a line for each package of a program: its module or `.`, its path, and its imports. `go.mod` also lists the
 /// modules of tests and of unused packages, and does not say what brings them.
 pub(super) const LIST: &str = "GOOS=linux go list -e -deps -f \
-    '{{with .Module}}{{if .Main}}.{{else}}{{.Path}}{{end}} {{$.ImportPath}} {{join $.Imports \" \"}}{{end}}' ./...";
+    '{{with .Module}}{{if .Main}}.{{else}}{{.Path}}{{end}} {{$.ImportPath}} {{join $.Imports \" \"}}{{end}}'";
 
 /// The key of the indirect dependencies in `go.mod`.
 const FILE: &str = "go.mod";

@@ -8,6 +8,9 @@ use std::collections::BTreeMap;
 /// The nesting of packages in npm's first format, and of keys in the other files. Deeper ones are not read.
 const DEPTH_MAX: usize = 32;
 
+/// The key under which a reader lists the members of a workspace.
+const MEMBERS: &str = "<members>";
+
 /// Reads a lock file, given the declared ranges by name.
 type Reader = fn(&str, &Map<String, Value>) -> Graph;
 
@@ -26,8 +29,14 @@ pub(super) fn graph(read: Read<'_>) -> Graph {
     let mut graph =
         locks.filter_map(|(_, file, reader)| Some(reader(&read(file)?, &declared))).next().unwrap_or_default();
     // The lock file may be missing or outdated.
-    let locked = |name: &String| graph.direct.iter().find(|need| need.name == *name).cloned();
-    graph.direct = declared.keys().map(|name| locked(name).unwrap_or_else(|| Need::of(name))).collect();
+    let direct = |(name, range): (&String, &Value)| {
+        let locked = graph.direct.iter().find(|need| need.name == *name);
+        let alias = range.as_str().and_then(|range| range.strip_prefix("npm:")?.rsplit_once('@'));
+        Need::keyed(alias.map_or(name, |(package, _)| package), locked.map_or(name, |need| &need.key).clone())
+    };
+    // The program may be any member of a workspace.
+    let members = graph.needs.remove(MEMBERS).unwrap_or_default();
+    graph.direct = declared.iter().map(direct).chain(members).collect();
     graph
 }
 
@@ -48,14 +57,23 @@ fn npm(text: &str, declared: &Map<String, Value>) -> Graph {
         (package["optional"] != true).then(|| Need::keyed(name, key.to_owned()))
     };
     let needs = packages.iter().map(|(key, package)| {
-        let names = fields(&package[list]).filter(|(name, _)| package["optionalDependencies"][name].is_null());
-        (key.clone(), names.filter_map(|(name, _)| resolve(key, name)).collect())
+        let is_required = |name: &&String| {
+            package["optionalDependencies"][name].is_null() && package["peerDependenciesMeta"][name]["optional"] != true
+        };
+        let names = fields(&package[list]).chain(fields(&package["peerDependencies"])).map(|(name, _)| name);
+        (key.clone(), names.filter(is_required).filter_map(|name| resolve(key, name)).collect())
     });
+    let members = packages.keys().filter(|key| !key.is_empty() && !key.contains("node_modules/"));
+    let members = (MEMBERS.to_owned(), members.map(|folder| member(folder)).collect());
     Graph {
         direct: declared.keys().filter_map(|it| resolve("", it)).collect(),
-        needs: needs.collect(),
+        needs: needs.chain([members]).collect(),
         has_surplus: false,
     }
+}
+
+fn member(folder: &str) -> Need {
+    Need::keyed(&format!("./{folder}"), folder.to_owned())
 }
 
 fn flatten<'a>(parent: &'a Value, folder: &str, depth: usize, packages: &mut BTreeMap<String, &'a Value>) {
@@ -75,6 +93,9 @@ fn pnpm(text: &str, _: &Map<String, Value>) -> Graph {
     let mut graph = Graph::default();
     visit(text, |path, version| {
         let (owner, name) = match *path {
+            ["importers", folder] if folder != "." => {
+                return graph.needs.entry(MEMBERS.to_owned()).or_default().push(member(folder));
+            }
             ["dependencies", name, "version"] => (".", name),
             ["importers", owner, "dependencies", name, "version"] => (owner, name),
             ["packages" | "snapshots", owner, "dependencies", name] => (owner.trim_start_matches('/'), name),

@@ -12,7 +12,9 @@ type Needs = BTreeMap<String, Vec<Need>>;
 pub(super) fn graph(read: Read<'_>) -> Graph {
     let mut direct: Vec<_> = requirements::python(read).unwrap_or_default().iter().flat_map(|it| of_line(it)).collect();
     let packages = |file: &str| table(&read(file)?).ok()?.remove("package")?.try_into::<Vec<Value>>().ok();
-    let (compiled, indirect) = pip_compile(&read("requirements.txt").unwrap_or_default());
+    let compiled =
+        requirements::FILES.iter().filter(|(file, _)| file.starts_with("requirements")).find_map(|it| read(it.0));
+    let (compiled, indirect) = pip_compile(&compiled.unwrap_or_default());
     let locked = packages("uv.lock").map(|it| uv(&it)).or_else(|| packages("poetry.lock").map(|it| poetry(&it)));
     direct.retain(|need| !indirect.contains(&need.key));
     Graph { direct, needs: locked.unwrap_or(compiled), has_surplus: false }

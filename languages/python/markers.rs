@@ -1,5 +1,6 @@
 //! Evaluates the environment markers of PEP 508, such as `os_name == "posix"`, as the build's resolver does.
 
+use crate::sources::regex;
 use std::cmp::Ordering;
 
 /// The variables of the build. A comparison with any other, such as `extra`, is false.
@@ -22,7 +23,7 @@ pub(super) fn holds(marker: &str) -> bool {
     if marker.trim().is_empty() || marker.len() > BYTES_MAX {
         return marker.trim().is_empty();
     }
-    let mut rest = marker.to_owned();
+    let mut rest = regex(r#"(["'])(and|or) "#).replace_all(marker, "$1 $2 ").into_owned();
     // The innermost parentheses are replaced by their value.
     while let Some((start, end)) = rest.find(')').and_then(|end| Some((rest[..end].rfind('(')?, end))) {
         let value = if without_parentheses(&rest[start + 1..end]) { " true " } else { " false " };

@@ -23,7 +23,7 @@ pub(crate) struct Libraries {
     pub(crate) direct: fn(Read<'_>) -> Result<Vec<String>, String>,
     /// Reads the lock file.
     pub(crate) graph: fn(Read<'_>) -> Graph,
-    /// A shell command that prints what the lock file does not say.
+    /// A shell command that prints what the lock file does not say. The entry is appended.
     pub(crate) listing: Option<&'static str>,
     /// Whether the dependencies of a component with its own build become a part of its program.
     pub(crate) are_linked: fn(Read<'_>) -> bool,
@@ -69,8 +69,8 @@ pub fn check(read: Read<'_>) -> Vec<(&'static Language, Declared)> {
 }
 
 /// Returns the command with which the language's own tool lists a project's dependencies, if that is needed.
-pub fn listing_command(language: &Language) -> Option<&'static str> {
-    language.libraries.as_ref()?.listing
+pub fn listing_command(language: &Language, entry: &str) -> Option<String> {
+    Some(format!("{} {}", language.libraries.as_ref()?.listing?, shlex::try_quote(entry).ok()?))
 }
 
 /// Returns the names of the declared dependencies.

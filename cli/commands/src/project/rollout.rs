@@ -292,7 +292,9 @@ pub(crate) async fn until_loaded(session: &Session, pods: &str, is_new: impl Fn(
     let mut samples = Start::default();
     while began.elapsed() < LOADING_MAX {
         let summary = node_summary(session, meta::text(pod, "spec.nodeName"));
-        let Ok(Ok(summary)) = tokio::time::timeout(LOADING_MAX, summary).await else { return };
+        let Ok(Ok(summary)) = tokio::time::timeout_at(began + LOADING_MAX + start::WINDOW, summary).await else {
+            return;
+        };
         let statistics = start::statistics(&summary, pod).filter(|it| !start::has_clients(it));
         let Some(cpu) = statistics.and_then(start::cpu_time) else { return };
         samples.add(Sample { age: began.elapsed(), cpu, has_slept: None });

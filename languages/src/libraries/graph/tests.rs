@@ -126,16 +126,19 @@ package = [
 #[test]
 fn obstacles_are_found_with_their_paths() {
     let go = ("go.mod", "require a/v2 v2\nrequire github.com/dgraph-io/badger/v4 v4 // indirect");
+    let aliases = r#"{"dependencies": {"sqlite3": "npm:better-sqlite3@11", "a": "npm:sharp@1"}}"#;
     let listing = "github.com/dgraph-io/badger/v4 badger/y\na/v2 a/x badger/y\n. own a/x fmt\n";
     let manifest = "[dependencies]\na = '1'\nreqwest = '1'\nactix-web = '4'\nopenssl = {optional = true}";
     for (entry, files, expected) in [
-        ("npm start", &[PACKAGE, ("package-lock.json", NPM)][..], "@a/b>c>sharp"),
+        ("npm start", &[PACKAGE, ("package-lock.json", NPM)][..], "./packages/c>sharp"),
         ("npm start", &[PACKAGE, ("package-lock.json", NPM_1)], "@a/b>c>sharp"),
         ("npm start", &[PACKAGE, ("pnpm-lock.yaml", PNPM_9)], "@a/b>c>sharp"),
         ("npm start", &[PACKAGE, ("pnpm-lock.yaml", PNPM_6)], "@a/b>c>sharp"),
         ("npm start", &[PACKAGE, ("yarn.lock", YARN_1)], "@a/b>c>sharp"),
         ("npm start", &[PACKAGE, ("yarn.lock", YARN_4)], "@a/b>c>sharp"),
         ("npm start", &[("package.json", r#"{"dependencies": {"sharp": "1"}}"#), ("package-lock.json", "[")], "sharp"),
+        ("npm start", &[("package.json", "{}"), ("package-lock.json", NPM)], "./packages/c>sharp"),
+        ("npm start", &[("package.json", aliases)], "sharp"),
         ("a:app", &[PYPROJECT, ("uv.lock", UV)], "A_b>pillow A_b>c>psutil"),
         ("a:app", &[PYPROJECT, ("poetry.lock", POETRY)], "A_b>Pillow A_b>c>psutil"),
         ("a:app", &[("requirements.txt", COMPILED)], "lxml a-b>c>psutil"),

@@ -87,14 +87,16 @@ async fn deploy(
     if args.no_wait {
         return Ok(());
     }
-    tokio::time::timeout(Duration::from_secs(timeout.into()), rollout.wait()).await.map_err(|_| {
+    let deadline = tokio::time::Instant::now() + Duration::from_secs(timeout.into());
+    tokio::time::timeout_at(deadline, rollout.wait()).await.map_err(|_| {
         anyhow!("the rollout did not complete within {timeout} s\nhint: `dhow get pods` and `dhow describe pod NAME` show why")
     })??;
     // A command counts as available while it runs, even if it fails at once.
     if has_command {
+        let loaded = tokio::time::timeout_at(deadline, rollout.wait_for_loading());
         tokio::select! {
             failure = rollout.failure() => return Err(failure),
-            _ = join(rollout.wait_for_loading(), tokio::time::sleep(SETTLE_TIME)) => {}
+            _ = join(loaded, tokio::time::sleep(SETTLE_TIME)) => {}
         }
     }
     output::line(format!("deployed to {}, namespace {}", session.client.server(), session.namespace));

@@ -17,16 +17,18 @@ const LISTING_TIMEOUT: Duration = Duration::from_secs(120);
 pub(super) async fn report(directory: &Path, will_build: bool, report: &mut Report) -> anyhow::Result<()> {
     let read = |file: &str| project::read(directory, file);
     let of_application = |it: Application<'_>| {
-        let (language, _) = Language::of_entry(it.entry.as_deref()?);
-        (it.is_adopted || it.needs_adapter()).then(|| (language, it.libraries()))
+        let entry = it.entry.clone()?;
+        let (language, _) = Language::of_entry(&entry);
+        (it.is_adopted || it.needs_adapter()).then(|| (language, it.libraries(), entry))
     };
     // A start may not reach the code that uses a library, so one that fails leaves an application's verdict open.
-    let (languages, level) = match application::examine(directory, of_application)? {
-        Ok(Some(own)) => (vec![own], Level::Unchecked),
-        _ => (libraries::check(&read), Level::Note),
+    let (languages, entry, level) = match application::examine(directory, of_application)? {
+        Ok(Some((language, rows, entry))) => (vec![(language, rows)], entry, Level::Unchecked),
+        _ => (libraries::check(&read), ".".to_owned(), Level::Note),
     };
     for (language, rows) in languages {
-        let obstacles = find_obstacles(directory, language, &rows, will_build).await;
+        let command = libraries::listing_command(language, &entry).filter(|_| will_build);
+        let obstacles = find_obstacles(directory, language, &rows, command.as_deref()).await;
         for obstacle in obstacles.iter().filter(|it| it.is_certain || !will_build) {
             let is_needed = obstacle.through.is_empty() && obstacle.library.status == Status::Fails;
             report.add(if is_needed { level } else { Level::Note }, obstacle.to_string());
@@ -42,8 +44,13 @@ pub(super) async fn report(directory: &Path, will_build: bool, report: &mut Repo
     Ok(())
 }
 
-async fn find_obstacles(directory: &Path, language: &Language, rows: &Declared, has_tools: bool) -> Vec<Obstacle> {
-    let listing = match libraries::listing_command(language).filter(|_| has_tools) {
+async fn find_obstacles(
+    directory: &Path,
+    language: &Language,
+    rows: &Declared,
+    command: Option<&str>,
+) -> Vec<Obstacle> {
+    let listing = match command {
         Some(command) => {
             tokio::time::timeout(LISTING_TIMEOUT, build::output_of(command, directory)).await.ok().flatten()
         }
