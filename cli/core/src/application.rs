@@ -25,7 +25,7 @@ use dhow_languages::docker::Context;
 use dhow_languages::libraries::{self, Library};
 use dhow_languages::recipe::{Read, SETTINGS};
 use dhow_languages::settings::Settings;
-use dhow_languages::sources::{Ask, Folder, Program, Regex, Sources};
+use dhow_languages::sources::{Ask, Folder, Program, Regex, Sources, is_within};
 use dhow_languages::templates;
 use dhow_languages::{ALL, Applications, Language};
 use dhow_types::ColdSort as _;
@@ -105,17 +105,23 @@ struct Project {
     listing: Listing,
     /// It is empty without a Dockerfile.
     image: Image,
+    /// The patterns for `sources` from an ignore file that the build does not read.
+    exclusions: Vec<String>,
     context: Context,
     path_pattern: Regex,
 }
 
 impl Project {
-    fn read(folder: Folder<'_>) -> Self {
+    fn read(folder: Folder<'_>, host: Host<'_>) -> Self {
         let listing = Listing::new(folder.paths);
-        let image = dockerfile::find(folder, &listing);
+        let is_inside = |path: &str| !host.outward_links.iter().any(|link| is_within(path, link));
+        let read = |path: &str| (folder.read)(path).filter(|_| is_inside(path));
+        let image = dockerfile::find(Folder { read: &read, ..folder }, &listing);
+        let exclusions = copies::exclusions(&image, folder);
+        let sources = [&[".".to_owned()], &exclusions[..]].concat();
         // The build reports an invalid ignore file.
-        let context = Context::read(folder.read, None).unwrap_or_default();
-        Self { listing, image, context, path_pattern: container::path_pattern() }
+        let context = Context::read(folder.read, Some(&sources)).unwrap_or_default();
+        Self { listing, image, exclusions, context, path_pattern: container::path_pattern() }
     }
 }
 
@@ -151,7 +157,7 @@ impl<'a> Application<'a> {
         if entry.is_none() && (settings.is_some() || is_marked) {
             return Err(Unrecognized::OwnBuild);
         }
-        let project = Rc::new(Project::read(folder));
+        let project = Rc::new(Project::read(folder, host));
         let mut found: Vec<_> = used.into_iter().map(|it| Self::new(folder, host, &project, it, entry)).collect();
         let has_own_build = |it: &Self| {
             let is_undecided = it.entry.is_none() && it.programs.len() > 1;

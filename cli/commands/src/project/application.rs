@@ -1,6 +1,6 @@
 //! Lists a folder's files, so that an existing application in it can be recognized.
 
-use super::{read, with_gitignore};
+use super::{git, read, with_gitignore};
 use crate::kube;
 use dhow_cli_core::application::{self, Application, Host, Unrecognized};
 use dhow_cli_core::project::ignore::Rules;
@@ -8,7 +8,7 @@ use dhow_languages::Language;
 use dhow_languages::sources::{Ask, Folder, ROOT};
 use dhow_languages::tools::Toolchain;
 use dhow_types::ColdSort as _;
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -70,8 +70,8 @@ fn list(root: &Path) -> anyhow::Result<Listed> {
     let mut count = 0;
     let vendored = Language::adoptable().flat_map(|(_, it)| it.vendored).copied();
     let markers: Vec<_> = Toolchain::all().filter_map(|it| it.environment_marker).collect();
-    let mut pending =
-        VecDeque::from([(root.to_owned(), Rules::default().with(root, vendored.chain([".*", "!/.docker/"])))]);
+    let own = Rules::default().with(root, vendored.chain([".*", "!/.docker/"]));
+    let mut pending = VecDeque::from([(root.to_owned(), own.clone())]);
     while let Some((folder, rules)) = pending.pop_front() {
         let rules = with_gitignore(rules, &folder);
         let entries = folder.read_dir().map_err(|err| anyhow::anyhow!("reading `{}`: {err}", folder.display()))?;
@@ -94,6 +94,14 @@ fn list(root: &Path) -> anyhow::Result<Listed> {
             } else if !path.is_symlink() && !markers.iter().any(|marker| path.join(marker).exists()) {
                 pending.push_back((path, rules.clone()));
             }
+        }
+    }
+    // `.gitignore` does not apply to tracked files.
+    let listed: BTreeSet<_> = found.paths.iter().map(|path| root.join(path)).collect();
+    for file in git::tracked(root).difference(&listed).filter(|file| file.is_file() && !file.is_symlink()) {
+        let mut parts = file.ancestors().take_while(|path| *path != root);
+        if !parts.any(|path| own.ignores(path, path != file)) {
+            found.paths.push(file.strip_prefix(root)?.to_string_lossy().into_owned());
         }
     }
     Ok(found)

@@ -2,7 +2,7 @@
 
 use super::Application;
 use super::container::for_kubernetes;
-use super::dockerfile::Start;
+use super::dockerfile::{Image, Start};
 use super::paths::absolute;
 use super::report::Report;
 use super::rules::Hit;
@@ -45,7 +45,9 @@ impl Application<'_> {
 
         let unknown = if ports.is_empty() { "none found, so there is no Service" } else { "a program that listens" };
         let mut facts = vec![("name", self.name.clone()), ("language", self.language.name.to_owned())];
-        facts.extend(Some(("dockerfile", self.image().path.clone())).filter(|(_, path)| !path.is_empty()));
+        let Image { path, stage, .. } = self.image();
+        let stage = if stage.is_empty() { String::new() } else { format!(" (stage {stage})") };
+        facts.extend((!path.is_empty()).then(|| ("dockerfile", format!("{path}{stage}"))));
         facts.push(("server", self.framework.as_deref().unwrap_or(unknown).to_owned()));
         facts.push(("entry", entry.clone()));
         facts.extend((!arguments.is_empty()).then(|| ("arguments", list(&arguments))));
@@ -76,7 +78,7 @@ impl Application<'_> {
             has_postgres: database.is_some(),
             migration: job,
         };
-        let text = self.settings(entry, migration.as_ref().map(|(command, _)| command), &include);
+        let text = self.settings(entry, migration.as_ref().map(|(command, _)| command), &include, &mut report);
         let settings = File { path: SETTINGS, text };
         Some(Adoption {
             facts,
@@ -99,7 +101,7 @@ impl Application<'_> {
     }
 
     /// The text of `dhow.toml`.
-    fn settings(&self, entry: &str, migration: Option<&Start>, include: &[String]) -> String {
+    fn settings(&self, entry: &str, migration: Option<&Start>, include: &[String], report: &mut Report) -> String {
         let mut text = format!("name = {}\n", quoted(&self.name));
         if self.is_plain_server() && include.is_empty() {
             return text;
@@ -109,14 +111,15 @@ impl Application<'_> {
         text.extend(script.map(|script| format!("commands = {}\n", list(script))));
         text.extend((!include.is_empty()).then(|| format!("include = {}\n", list(include))));
         text.push_str(&format!("\n[build]\nsources = {}\n", list(&self.build_sources())));
-        let variables = self.build_variables().into_iter().map(|(name, value)| format!("{name} = {}", quoted(&value)));
+        let variables =
+            self.build_variables(report).into_iter().map(|(name, value)| format!("{name} = {}", quoted(&value)));
         let variables: Vec<_> = variables.collect();
         text.extend((!variables.is_empty()).then(|| format!("env = {{ {} }}\n", variables.join(", "))));
         text
     }
 
     /// The variables with which the Dockerfile runs a package's `build` script, except for those of its own layout.
-    fn build_variables(&self) -> BTreeMap<String, String> {
+    fn build_variables(&self, report: &mut Report) -> BTreeMap<String, String> {
         let is_build = |words: &[String]| {
             matches!(words[0].as_str(), "npm" | "pnpm" | "yarn") && words.iter().any(|word| word.starts_with("build"))
         };
@@ -127,18 +130,44 @@ impl Application<'_> {
                 && !value.starts_with('/')
                 && !value.contains([COMPUTED, '\0'])
         };
-        run.into_iter().flat_map(|run| run.variables.clone()).filter(is_portable).collect()
+        let all = run.into_iter().flat_map(|run| run.variables.clone()).filter(is_portable);
+        let (secret, public): (BTreeMap<_, _>, _) =
+            all.partition(|(name, value)| super::container::is_secret(name, value));
+        for name in secret.keys().filter(|name| !self.image().variables.contains_key(*name)) {
+            report.ask(format!("Does the build need `{name}`? It may be a secret, so set it in your shell"));
+        }
+        public
     }
 
     /// Adds the Dockerfile's lines that have no counterpart.
     fn report_image(&self, volumes: &[&str], report: &mut Report) {
         let image = self.image();
         image.omissions.iter().for_each(|omission| report.omit(omission.clone()));
+        image.questions.iter().for_each(|question| report.ask(question.clone()));
         if let Some(start) = image.start.as_ref().filter(|_| !self.is_stated) {
-            report.omit_step(
-                start,
-                "The program starts with `entry` instead of this command. Check that they do the same",
-            );
+            let reason = match start.words.concat().contains(COMPUTED) {
+                true => {
+                    "A shell decides a part of this command, so `entry` is a guess. Add the arguments that it needs"
+                }
+                false => "The program starts with `entry` instead of this command. Check that they do the same",
+            };
+            report.omit_step(start, reason);
+        }
+        let file = self
+            .entry
+            .iter()
+            .filter_map(|it| it.strip_prefix("node ")?.split(' ').find(|it| !it.starts_with('-')))
+            .next();
+        if let Some(file) = file.filter(|_| image.takes_arguments) {
+            let command = list(&["node".to_owned(), file.to_owned()]);
+            report
+                .ask(format!("Do you pass `args`? On Dhow they replace the script, so also set `command: {command}`"));
+        }
+        let has_source = self.sources.files.first().is_some_and(|(path, _)| path != "package.json");
+        if let Some(file) = file.filter(|it| !has_source && !it.starts_with("node_modules/")) {
+            report.ask(format!(
+                "Does the `build` script make `{file}`? No source for it was found. If not, change `entry`"
+            ));
         }
         let folder = self.mirrored_folder().map(|folder| absolute(self.home(), &folder));
         if let Some(folder) = folder.filter(|it| *it != self.directory && self.support.compiler.is_none()) {

@@ -7,7 +7,7 @@ use super::dockerfile::{Origin, resolve};
 use super::paths::absolute;
 use super::report::Report;
 use super::shell::{self, COMPUTED, Part};
-use dhow_languages::sources::{is_within, regex};
+use dhow_languages::sources::{is_within, parent, regex};
 use dhow_languages::templates::existing::Port;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +26,18 @@ const PORT_OPTION: &str = r" (?:--port[ =]|(?:--bind|-b)[ =]\S*:)(\d+)(?: |$)";
 /// An absolute path within a value, and the text before it.
 const PATH: &str = r"(^|[=:,\s]|file://|:///)(/[\w.@-][\w./@-]*)";
 
+/// The ending of a SQLite database.
+const DATABASE: &str = r"\.(db|sqlite3?)$";
+
+/// The variables that name a folder for a program's data.
+const DATA_VARIABLE: &str = r"(^|_)(DATA|STATE|STORAGE|UPLOADS?)_(DIR|DIRECTORY|FOLDER|ROOT)$";
+
 /// The variables that configure only the tools of a Docker image.
 const OF_TOOLS: &str = r"^(PATH|VIRTUAL_ENV|DEBIAN_FRONTEND|GO(OS|ARCH|PATH|PROXY|FLAGS|111MODULE)|(CARGO|CGO|COREPACK|NPM_CONFIG|PIP|PIPENV|PNPM|POETRY|UV)_\w+)$";
+
+/// The variables that hold a password or a key, by their names or as a part of a URL.
+const SECRET: &str =
+    r"(?i)^(\w*_)?(APIKEY|KEY|PASS|PASSWD|PASSWORD|SALT|SECRET|TOKEN)=[^/]|=\w[\w+]*://[^/@:]*:[^/@]+@";
 
 /// The settings and commands that are meant for development.
 const DEVELOPMENT: &str = r"(?i)^(\w+_ENV|ENV|ENVIRONMENT)=dev(elopment)?$|^(DJANGO_|FLASK_)?DEBUG=(1|true)$|^(npm|pnpm|yarn) (run )?(start:)?dev\b";
@@ -107,6 +117,28 @@ impl Application<'_> {
         paths
     }
 
+    /// The folders in the image for a database file or for data that its command or its variables name, with their origins.
+    pub(super) fn data_folders(&self) -> Vec<(String, String)> {
+        let image = self.image();
+        let [database, variable] = [DATABASE, DATA_VARIABLE].map(regex);
+        let values = self.variable_names().into_iter().filter_map(|name| Some((name, image.variable(name)?)));
+        let words = image.command.iter().chain(image.start.iter().flat_map(|start| &start.words));
+        let mut folders = Vec::new();
+        for (name, value) in values.chain(words.map(|word| ("", word.clone()))) {
+            let place = image.variables.get(name).map_or(image.path.clone(), |(_, line)| image.place(*line));
+            for (_, path) in self.paths_in(&value) {
+                let folder = if database.is_match(&path) {
+                    Some(parent(&path))
+                } else {
+                    variable.is_match(name).then_some(&*path)
+                };
+                let is_copied = matches!(image.layout.origin(&path, &self.project.listing), Some(Origin::Project(it)) if self.project.listing.is_file(&it));
+                folders.extend(folder.filter(|_| !is_copied).map(|folder| (folder.to_owned(), place.clone())));
+            }
+        }
+        folders
+    }
+
     /// The paths in the image that its command and its variables name.
     pub(super) fn named_paths(&self) -> BTreeSet<String> {
         let image = self.image();
@@ -132,6 +164,10 @@ impl Application<'_> {
             let value = image.variable(name).unwrap_or_default();
             let reason = match name {
                 "PORT" if value.parse::<u16>().is_ok() => continue,
+                _ if is_secret(name, &value) => {
+                    report.ask(format!("Which value should `{name}` have? That of the Dockerfile is left out. Put your own into the Secret `{}-env`", self.name));
+                    continue;
+                }
                 _ if tools.is_match(name) => "These set variables of tools that the container does not have",
                 _ if !valid.is_match(name) || value.contains('\0') => "These variables are not valid in Kubernetes",
                 _ if value.contains(COMPUTED) => {
@@ -163,16 +199,23 @@ impl Application<'_> {
     pub(super) fn arguments(&self, variables: &mut BTreeMap<String, String>, report: &mut Report) -> Vec<String> {
         let start = self.image().start.as_ref().filter(|_| self.is_stated && self.support.compiler.is_some());
         let Some(start) = start else { return Vec::new() };
-        if start.words.concat().contains(COMPUTED) {
+        let is_option = |word: &str| word.starts_with('-') && !word.contains('=');
+        let mut words = start.words.clone();
+        // A list of further options may end the command.
+        if matches!(&words[..], [.., before, last] if *last == COMPUTED.to_string() && !is_option(before)) {
+            report.omit_step(start, "A shell computes the last arguments, which are left out");
+            words.pop();
+        }
+        if words.concat().contains(COMPUTED) {
             report.omit_step(start, "A shell computes these arguments. Give the container `args`");
             return Vec::new();
         }
         // A variable that is not set gives no word, unless it is the value of an option.
         let is_given = |pair: &&[String]| {
             let value = shell::resolve(&pair[1], &|name| self.image().variable(name));
-            !value.is_empty() || pair[1].is_empty() || (pair[0].starts_with('-') && !pair[0].contains('='))
+            !value.is_empty() || pair[1].is_empty() || is_option(&pair[0])
         };
-        let words = start.words.windows(2).filter(is_given).map(|pair| self.translate(&pair[1]));
+        let words = words.windows(2).filter(is_given).map(|pair| self.translate(&pair[1]));
         words.map(|word| for_kubernetes(&word, variables, report)).collect()
     }
 
@@ -231,4 +274,8 @@ pub(super) fn for_kubernetes(word: &str, variables: &mut BTreeMap<String, String
 
 pub(super) fn is_of_tools(variable: &str) -> bool {
     regex(OF_TOOLS).is_match(variable)
+}
+
+pub(super) fn is_secret(name: &str, value: &str) -> bool {
+    !value.contains(COMPUTED) && regex(SECRET).is_match(&format!("{name}={value}"))
 }

@@ -1,11 +1,12 @@
 //! Translates the files that a Dockerfile copies into `include` and `sources`.
 
 use super::Application;
-use super::dockerfile::{Copy, Origin, base_name};
+use super::dockerfile::{Copy, Image, Origin, base_name};
 use super::paths::absolute;
 use super::reads::PRIVATE;
 use super::report::Report;
-use dhow_languages::sources::{is_within, regex};
+use dhow_languages::docker;
+use dhow_languages::sources::{Folder, is_within, regex};
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -48,7 +49,11 @@ impl Application<'_> {
             for file in self.project.listing.files_at(path).filter(|file| is_data(file) && !barred.contains(file)) {
                 let mut folders = file.match_indices('/').map(|(end, _)| &file[..end]).filter(|it| is_within(it, path));
                 let folder = folders.find(|folder| !barred.iter().any(|file| is_within(file, folder)));
-                patterns.insert(folder.map_or(file.clone(), |folder| format!("{folder}/**/*")));
+                // A pattern cannot escape a bracket, and a wildcard in a name would match further files.
+                let plain = Some(folder.unwrap_or(file))
+                    .filter(|it| !it.contains(['*', '?']))
+                    .map(|it| it.replace(['[', ']'], "?"));
+                patterns.extend(plain.map(|it| if folder.is_some() { format!("{it}/**/*") } else { it }));
             }
         }
         patterns.into_iter().collect()
@@ -58,7 +63,14 @@ impl Application<'_> {
     fn data_filter(&self) -> impl Fn(&str) -> bool {
         let packed = self.rules.packed.as_deref().filter(|_| self.support.command_prefix.is_none());
         let others = [COMPILED, NOT_DATA, packed.unwrap_or("^$")].map(regex);
-        move |file| !others.iter().any(|it| it.is_match(file)) && !self.project.context.excludes(Path::new(file))
+        let is_script = |file: &str| {
+            !base_name(file).contains('.') && (self.folder.read)(file).is_some_and(|it| it.starts_with("#!"))
+        };
+        move |file| {
+            !others.iter().any(|it| it.is_match(file))
+                && !self.project.context.excludes(Path::new(file))
+                && !is_script(file)
+        }
     }
 
     /// Git usually ignores a built front end, so it is not among the project's files.
@@ -108,10 +120,9 @@ impl Application<'_> {
                 && !path.contains(char::is_control)
         };
         let has_entry = self.sources.files.first().is_some_and(|(file, _)| self.image().layout.has(file));
-        match self.support.compiler.is_none() && has_entry && sources.iter().all(is_plain) {
-            true => sources.into_iter().collect(),
-            false => vec![".".to_owned()],
-        }
+        let is_exact = self.support.compiler.is_none() && has_entry && sources.iter().all(is_plain);
+        let copied = if is_exact { sources.into_iter().collect() } else { vec![".".to_owned()] };
+        [copied, self.project.exclusions.clone()].concat()
     }
 
     /// Names the copies whose files the program will not find where the Dockerfile puts them.
@@ -120,6 +131,13 @@ impl Application<'_> {
         let named = self.named_paths();
         let private = regex(PRIVATE);
         let is_data = self.data_filter();
+        for (volume, line) in image.volumes.iter().filter(|(path, _)| volumes.contains(&self.place_of(path).as_str())) {
+            let Some(Origin::Project(folder)) = image.layout.origin(volume, &self.project.listing) else { continue };
+            if self.project.listing.files_at(&folder).any(|file| is_data(file)) {
+                report
+                    .omit(image.omission(*line, "Docker fills these volumes from the image, but a claim starts empty"));
+            }
+        }
         for copy @ Copy { to, origin, line } in &image.layout.copies {
             let reason = match origin {
                 Origin::Text(_) => "Here-documents are not packed".to_owned(),
@@ -134,12 +152,12 @@ impl Application<'_> {
                     let own = absolute(self.home(), path);
                     let is_found =
                         own == *to || relative.is_some_and(|rest| own == format!("{}{rest}", self.directory));
-                    let is_linked = |file: &&String| self.host.outward_links.contains(file);
+
                     match () {
-                        _ if files.is_empty() || path.is_empty() => continue,
-                        _ if files.iter().any(is_linked) => {
+                        _ if self.host.outward_links.iter().any(|link| is_within(link, path)) => {
                             "These have links that lead out of the project, which are left out".to_owned()
                         }
+                        _ if files.is_empty() || path.is_empty() => continue,
                         _ if self.support.command_prefix.is_none()
                             && files.iter().any(|file| private.is_match(file)) =>
                         {
@@ -159,4 +177,13 @@ impl Application<'_> {
             report.omit(image.omission(*line, reason));
         }
     }
+}
+
+/// Inverts the lines of a Dockerfile's own ignore file, or of Podman's, so that they can follow those of `sources`.
+pub(super) fn exclusions(image: &Image, folder: Folder<'_>) -> Vec<String> {
+    let own = Some(format!("{}.dockerignore", image.path)).filter(|it| !docker::FILES.contains(&it.as_str()));
+    let text = own.and_then(|file| folder.text(&file)).or_else(|| folder.text(".containerignore")).unwrap_or_default();
+    let lines = text.lines().filter(|line| !line.starts_with('#')).map(str::trim).filter(|it| !matches!(*it, "" | "."));
+    let inverted = lines.map(|line| line.strip_prefix('!').map_or(format!("!{line}"), str::to_owned));
+    inverted.filter(|line| docker::Context::read(&|_| None, Some(std::slice::from_ref(line))).is_ok()).collect()
 }

@@ -24,6 +24,12 @@ pub(super) struct Image {
     /// The Dockerfile's path in the project.
     pub(super) path: String,
     text: String,
+    /// The name of the final stage, which may be empty.
+    pub(super) stage: String,
+    /// The words of `ENTRYPOINT` and `CMD`.
+    pub(super) command: Vec<String>,
+    /// It has only an `ENTRYPOINT`, so a container's `args` go to the program.
+    pub(super) takes_arguments: bool,
     /// The working directory, and the line that sets it.
     pub(super) directory: (String, usize),
     pub(super) variables: Variables,
@@ -41,6 +47,8 @@ pub(super) struct Image {
     /// The other programs that those scripts run.
     pub(super) other_steps: Vec<Start>,
     pub(super) omissions: Vec<Omission>,
+    /// The choices between stages or commands that only the user can make.
+    pub(super) questions: Vec<String>,
 }
 
 /// Values by name, each with the line that sets it.

@@ -6,6 +6,7 @@ use super::paths::{Known, absolute};
 use super::report::Report;
 use super::rules::Hit;
 use dhow_languages::sources::{is_within, regex};
+use std::collections::BTreeSet;
 
 /// The folder whose files are not meant to last.
 pub(super) const TEMPORARY: &str = "/tmp";
@@ -27,30 +28,33 @@ impl Application<'_> {
     /// The mount paths for the folders that the source creates or writes into. One that cannot be mounted is a question.
     pub(super) fn folders(&self, has_stated: bool, report: &mut Report) -> Vec<Hit> {
         let mut found = Vec::new();
-        for (hit, known) in self.targets().into_iter().filter(|(_, known)| !self.is_project_file(known)) {
+        for (hit, known) in self.targets() {
             let folder = known.split().0;
             let full = absolute(&self.directory, folder);
-            match self.mount_path(folder) {
-                // A tool of the project writes its documentation.
-                Some(_) if has_stated && matches!(self.in_project(&full).as_deref(), Some("doc" | "docs")) => {}
-                Some(value) => found.push(Hit { value, ..hit }),
-                None if self.is_system(&full) => {}
-                None => report.ask(format!(
-                    "Must the files that {} writes into `{full}` last? A claim there would hide a part of the program",
-                    hit.place
-                )),
-            }
+            let doubt = match self.mount_path(folder) {
+                _ if self.is_project_file(&known) => {
+                    format!("The project has `{}` too, so there is no claim for it", known.path)
+                }
+                Some(_) if has_stated && matches!(self.in_project(&full).as_deref(), Some("doc" | "docs")) => {
+                    "The folder may hold only documentation, so there is no claim for it".to_owned()
+                }
+                Some(value) => {
+                    found.push(Hit { value, ..hit });
+                    continue;
+                }
+                None if self.is_system(&full) => continue,
+                None => "A claim there would hide a part of the program".to_owned(),
+            };
+            report.ask(format!("Must the files that {} writes into `{full}/` last? {doubt}", hit.place));
         }
         self.ask_about_computed_paths(report);
-        found.extend(
-            self.database_folders().into_iter().filter(|(_, is_guess)| !(has_stated && *is_guess)).map(|it| it.0),
-        );
         found
     }
 
     fn ask_about_computed_paths(&self, report: &mut Report) {
         let hits = [&self.rules.folder, &self.rules.writes].into_iter().flat_map(|rules| self.hits(rules));
-        let places: Vec<_> = hits.filter(|hit| self.path_of(&hit.value).is_none()).map(|hit| hit.place).collect();
+        let places: BTreeSet<_> = hits.filter(|hit| self.path_of(&hit.value).is_none()).map(|hit| hit.place).collect();
+        let places = Vec::from_iter(places);
         let (shown, rest) = places.split_at(places.len().min(PLACES_MAX));
         let more = if rest.is_empty() { String::new() } else { format!(" and {} more places", rest.len()) };
         if !shown.is_empty() {

@@ -4,6 +4,7 @@ use super::Application;
 use super::dockerfile::{Start, commands};
 use super::report::Report;
 use super::shell;
+use dhow_languages::sources::regex;
 
 impl Application<'_> {
     /// The command of a Job, with the place that states or suggests it. It also reports the steps that get no Job.
@@ -42,10 +43,12 @@ impl Application<'_> {
         });
         for (step, place) in &steps {
             let text = shell::join(&translate(step).unwrap_or_else(|| step.clone()).words);
-            if found.as_ref().is_some_and(|(command, _)| text == shell::join(&command.words)) {
+            let is_script = regex(r"^(npm|pnpm|yarn) (run )?(db:)?migrate$").is_match(&text);
+            let has_job = |(command, place): &(Start, String)| {
+                text == shell::join(&command.words) || (is_script && place == "package.json")
+            };
+            if found.as_ref().is_some_and(has_job) {
                 continue;
-            } else if step.is_final {
-                report.omit_step(step, "Under some conditions, the script starts these instead of the program");
             } else if !step.file.is_empty() {
                 report.omit_step(
                     step,

@@ -1,7 +1,7 @@
 //! Collects what `dhow init` leaves to the user.
 
 use super::dockerfile::{Omission, Start};
-use super::shell::{self, COMPUTED};
+
 use std::collections::BTreeSet;
 
 /// The lines of one script that are shown. The others are counted.
@@ -20,8 +20,7 @@ impl Report {
     }
 
     pub(super) fn omit_step(&mut self, step: &Start, reason: &str) {
-        let text = step.text.clone().unwrap_or_else(|| shell::join(&step.words).replace(COMPUTED, "$(…)"));
-        self.omit(Omission::new(&step.file, step.line, &text, reason));
+        self.omit(Omission::new(&step.file, step.line, &step.shown(), reason));
     }
 
     pub(super) fn ask(&mut self, question: String) {

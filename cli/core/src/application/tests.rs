@@ -32,7 +32,7 @@ fn examine<T>(files: Files<'_>, then: impl FnOnce(Application<'_>) -> T) -> Resu
     let paths: Vec<String> = files.iter().map(|(path, _)| (*path).to_owned()).collect();
     let read = |path: &str| {
         let (_, text) = files.iter().find(|(name, _)| *name == path)?;
-        let is_part = path.contains("Dockerfile") && !text.contains("FROM ");
+        let is_part = path.contains("Dockerfile") && !path.ends_with("ignore") && !text.contains("FROM ");
         Some([if is_part { "FROM base\nWORKDIR /code\nCOPY . .\n" } else { "" }, text].concat())
     };
     let host = Host { ask: &|_| None, outward_links: &["link".to_owned(), "web/link".to_owned()] };

@@ -9,7 +9,10 @@ use dhow_languages::templates::existing::Mount;
 use dhow_types::ColdSort as _;
 
 /// The folders whose files are not meant to last, even if a Dockerfile declares them.
-const PASSING: &str = r"^(/etc)?$|^/(dev|proc|run|sys|tmp|var/(run|tmp))(/|$)";
+const PASSING: &str = r"^(/(bin|etc|lib|usr))?$|^/(dev|proc|run|sys|tmp|var/(run|tmp))(/|$)";
+
+/// The endings of a volume that is a single file.
+const FILE: &str = r"\.(conf|db|ini|json|sock|sqlite3?|toml|ya?ml)$";
 
 /// The folders that a Dockerfile creates for the system or for tools.
 const OF_SYSTEM: &str = r"^/(bin|etc|go|lib|usr|var/(cache|log|lib/(apt|dpkg|nginx)))(/|$)|/\.(cache|npm|ssh|venv|yarn)(/|$)|/(staticfiles|tmp|venv)$";
@@ -22,7 +25,10 @@ impl Application<'_> {
         let aliases: Vec<_> =
             stated.iter().filter_map(|(hit, alias)| Some((alias.clone()?, hit.value.clone()))).collect();
         let is_own = |hit: &Hit| !aliases.iter().any(|(alias, _)| is_within(&hit.value, alias));
-        let guessed = self.folders(!stated.is_empty(), report).into_iter().filter(is_own);
+        let is_declared = !stated.is_empty() && (!self.image().volumes.is_empty() || !self.data_folders().is_empty());
+        let databases = self.database_folders().into_iter().filter(|(_, is_guess)| !is_declared || !is_guess);
+        let written = self.folders(!stated.is_empty(), report).into_iter();
+        let guessed = written.chain(databases.map(|(hit, _)| hit)).filter(is_own);
         let mut found: Vec<_> = stated.into_iter().map(|(hit, _)| hit).chain(guessed).collect();
         found.cold_sort_by(|a, b| a.value.split('/').cmp(b.value.split('/')));
         found.dedup_by(|inner, outer| is_within(&inner.value, &outer.value));
@@ -44,9 +50,21 @@ impl Application<'_> {
             |path: &str| !passing.is_match(path) && !path.contains(char::is_control) && !self.hides_program(path);
         let mut folders = Vec::new();
         for (path, line) in &image.volumes {
-            match can_hold(&self.place_of(path)) {
-                true => folders.push((path, image.place(*line))),
-                false => report.omit(image.omission(*line, "These volumes would hide the program, or need not last")),
+            if regex(FILE).is_match(path) {
+                report.omit(image.omission(*line, "A claim is mounted as a folder. Move these files into one"));
+            } else if can_hold(&self.place_of(path)) {
+                folders.push((path, image.place(*line)));
+            } else {
+                report.omit(image.omission(*line, "These volumes would hide the program, or need not last"));
+            }
+        }
+        let for_data = self.data_folders();
+        for (path, place) in &for_data {
+            let own = self.place_of(path);
+            let is_filled =
+                image.layout.copies.iter().any(|it| is_within(&it.to, path) && matches!(it.origin, Origin::Project(_)));
+            if can_hold(&own) && !is_filled && !self.hides_packed_files(&own) {
+                folders.push((path, place.clone()));
             }
         }
         let named = self.named_paths();

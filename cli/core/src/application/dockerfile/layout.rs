@@ -1,7 +1,11 @@
 //! Tracks the places in an image at which a Dockerfile puts the project's files.
 
+use crate::application::shell::COMPUTED;
 use dhow_languages::sources::{is_within, join, parent};
 use std::collections::{BTreeMap, BTreeSet};
+
+/// Linux's limit. A longer path counts as unknown.
+const PATH_BYTES_MAX: usize = 4096;
 
 /// The project's files, for lookups.
 #[derive(Default)]
@@ -131,6 +135,7 @@ impl Layout {
 /// Resolves a path from a directory. As in a file system, `..` ends at the root.
 pub(in crate::application) fn resolve(directory: &str, path: &str) -> String {
     let joined = join(if path.starts_with('/') { "" } else { directory }, path);
+    let joined = if joined.len() > PATH_BYTES_MAX { COMPUTED.to_string() } else { joined };
     joined.split('/').filter(|name| !matches!(*name, "" | "..")).flat_map(|name| ["/", name]).collect()
 }
 

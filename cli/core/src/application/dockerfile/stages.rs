@@ -15,6 +15,8 @@ const BYTES_MAX: usize = 256 * 1024;
 const INSTRUCTIONS_MAX: usize = 2000;
 const STAGES_MAX: usize = 100;
 const COPIES_MAX: usize = 10_000;
+const FOLDERS_MAX: usize = 1000;
+const PATHS_BYTES_MAX: usize = 1024 * 1024;
 const VARIABLES_BYTES_MAX: usize = 64 * 1024;
 
 /// The commands of `RUN` that are searched for the build's settings. Further ones are not considered.
@@ -24,7 +26,13 @@ const RUNS_MAX: usize = 256;
 const WORD: &str = r#"(?:"(?:\\.|[^"\\])*"|'[^']*'|\$\{[^}]*\}|\\.|\S)+"#;
 
 /// The names of stages that are not meant for production, even if they come last.
-const NOT_FINAL: [&str; 7] = ["debug", "dev", "develop", "development", "lint", "test", "tests"];
+const NOT_FINAL: [&str; 8] = ["debug", "dev", "develop", "development", "lint", "local", "test", "tests"];
+
+/// The names of stages that are meant for production, even if others follow.
+const PRODUCTION: [&str; 3] = ["prod", "production", "release"];
+
+/// An empty list resets `ENTRYPOINT` or `CMD`, but the parser takes only its other spelling.
+const RESET: &str = r"(?im)^([ \t]*(?:ENTRYPOINT|CMD)[ \t]+)\[[ \t]*\]";
 
 const UNKNOWN_VALUE: &str = "These need a build argument without a default, or a variable of the base image";
 
@@ -59,14 +67,19 @@ struct Reader<'a> {
 
 /// Reads the Dockerfile at a path of the project.
 pub(super) fn read(path: &str, folder: Folder<'_>, listing: &Listing) -> Result<Image, Omission> {
-    let text = folder.text(path).unwrap_or_default();
     let failure = |line, problem: &str| Omission::new(path, line, problem, "The whole Dockerfile is left out");
+    let text =
+        folder.text(path).ok_or_else(|| failure(1, "it cannot be read, or is a link that leads out of the project"))?;
     if text.len() > BYTES_MAX {
         return Err(failure(1, &format!("it has more than {BYTES_MAX} bytes")));
     }
+    let text = regex(RESET).replace_all(&text, r#"${1}[""]"#).into_owned();
     let parsed = parse_dockerfile::parse(&text).map_err(|err| failure(err.line(), &err.to_string()))?;
     if parsed.instructions.len() > INSTRUCTIONS_MAX {
         return Err(failure(1, &format!("it has more than {INSTRUCTIONS_MAX} instructions")));
+    }
+    if parsed.parser_directives.escape.as_ref().is_some_and(|it| it.value.value != '\\') {
+        return Err(failure(1, "it has the escape character of Windows images"));
     }
     let breaks: Vec<_> = text.match_indices('\n').map(|(at, _)| at).collect();
     let mut reader = Reader {
@@ -123,10 +136,15 @@ impl Reader<'_> {
             Instruction::Env(it) => return self.assign(&it.arguments.value, line),
             Instruction::Workdir(it) => {
                 self.stage.directory = (resolve(&self.stage.directory.0, &self.value(&it.arguments.value)), line);
+                if self.stage.directory.0.contains(COMPUTED) {
+                    return Err(UNKNOWN_VALUE);
+                }
             }
-            Instruction::Cmd(it) => self.stage.command = Some((command(&it.arguments), line)),
+            Instruction::Cmd(it) => {
+                self.stage.command = Some((command(&it.arguments), line)).filter(|it| !it.0.is_empty())
+            }
             Instruction::Entrypoint(it) => {
-                self.stage.entry_point = Some((command(&it.arguments), line));
+                self.stage.entry_point = Some((command(&it.arguments), line)).filter(|it| !it.0.is_empty());
                 // Docker drops the `CMD` of the base image.
                 self.stage.command.take_if(|(_, own)| *own < self.stage.line);
             }
@@ -136,9 +154,10 @@ impl Reader<'_> {
                     JsonOrStringArray::Json(paths) => &paths.value,
                     JsonOrStringArray::String(paths) => paths,
                 };
-                let paths: Vec<_> = paths.iter().map(|it| self.value(&it.value)).collect();
+                let paths: Vec<_> =
+                    paths.iter().map(|it| resolve(&self.stage.directory.0, &self.value(&it.value))).collect();
                 let known = paths.iter().filter(|path| !path.contains(COMPUTED));
-                self.stage.volumes.extend(known.map(|path| (resolve(&self.stage.directory.0, path), line)));
+                self.stage.volumes.extend(known.map(|path| (path.clone(), line)));
                 return if paths.concat().contains(COMPUTED) { Err(UNKNOWN_VALUE) } else { Ok(()) };
             }
             Instruction::Copy(it) => return self.copy(&it.options, &it.src, &it.dest, line),
@@ -154,11 +173,15 @@ impl Reader<'_> {
     }
 
     fn exceeded_limit(&self) -> Option<String> {
-        let Stage { variables, arguments, layout, .. } = &self.stage;
+        let Stage { variables, arguments, layout, created, volumes, ports, .. } = &self.stage;
+        let paths =
+            layout.copies.iter().map(|copy| &copy.to).chain(created.iter().chain(volumes).map(|(path, _)| path));
         let values = variables.iter().map(|(name, (value, _))| (name, value)).chain(arguments);
         let amounts = [
             (self.done.len() + 1, STAGES_MAX, "stages"),
             (layout.copies.len(), COPIES_MAX, "copied paths in a stage"),
+            (created.len() + volumes.len() + ports.len(), FOLDERS_MAX, "folders and ports in a stage"),
+            (paths.map(String::len).sum(), PATHS_BYTES_MAX, "bytes of paths in a stage"),
             (values.map(|(name, value)| name.len() + value.len()).sum(), VARIABLES_BYTES_MAX, "bytes of variables"),
         ];
         amounts.iter().find(|(amount, limit, _)| amount > limit).map(|(_, limit, unit)| format!("{limit} {unit}"))
@@ -259,13 +282,10 @@ impl Reader<'_> {
 
     fn finish(mut self, mut image: Image, folder: Folder<'_>) -> Image {
         self.done.push(self.stage);
-        let is_final = |stage: &Stage| {
-            let name = stage.name.to_ascii_lowercase();
-            let has_command = stage.command.is_some() || stage.entry_point.is_some();
-            has_command && !name.split(['-', '_']).any(|word| NOT_FINAL.contains(&word))
-        };
-        let index = self.done.iter().rposition(is_final).unwrap_or(self.done.len() - 1);
+        let (index, question) = final_stage(&self.done);
         let stage = self.done[index].clone();
+        image.stage.clone_from(&stage.name);
+        image.questions.extend(question);
         let others = self.done.iter().enumerate().filter(|(index, _)| !stage.used.contains(index));
         let others = others.map(|(_, other)| (other.line, "These stages are no part of the final image"));
         let omitted = self.omitted.into_iter().filter(|it| stage.used.contains(&it.0)).map(|it| (it.1, it.2));
@@ -278,15 +298,48 @@ impl Reader<'_> {
         image.ports = stage.ports;
         image.volumes = stage.volumes;
         image.layout = stage.layout;
+        image.takes_arguments = stage.entry_point.is_some() && stage.command.is_none();
         start::follow(&mut image, [stage.entry_point, stage.command], folder, self.listing);
         image
     }
 }
 
+/// Chooses the stage to translate, and asks about it if that is in doubt.
+fn final_stage(stages: &[Stage]) -> (usize, Option<String>) {
+    let is_named = |stage: &Stage, names: &[&str]| {
+        stage.name.to_ascii_lowercase().split(['-', '_']).any(|word| names.contains(&word))
+    };
+    let can_run =
+        |stage: &Stage| (stage.command.is_some() || stage.entry_point.is_some()) && !is_named(stage, &NOT_FINAL);
+    let last = stages.iter().rposition(can_run).unwrap_or(stages.len() - 1);
+    let production = stages.iter().rposition(|stage| can_run(stage) && is_named(stage, &PRODUCTION));
+    let index = production.filter(|index| !stages[last].used.contains(index)).unwrap_or(last);
+    let chosen = &stages[index];
+    let others = stages.iter().filter(|stage| stage.line != chosen.line && can_run(stage) && !stage.name.is_empty());
+    let others: Vec<_> = others.map(|stage| format!("`{}`", stage.name)).collect();
+    let doubt = match is_named(chosen, &NOT_FINAL) {
+        true => Some("It seems to be meant for development".to_owned()),
+        false => (!others.is_empty() && !is_named(chosen, &PRODUCTION))
+            .then(|| format!("Others with a command are {}", others.join(", "))),
+    };
+    let ask = |doubt| {
+        format!(
+            "Is the stage at line {} of the Dockerfile the one for production? {doubt}. If not, correct its variables and command",
+            chosen.line
+        )
+    };
+    (index, doubt.map(ask))
+}
+
 /// The words that Docker runs.
 fn command(command: &Command<'_>) -> Vec<String> {
     match command {
-        Command::Exec(words) => words.value.iter().map(|word| word.value.to_string()).collect(),
+        Command::Exec(words) => words
+            .value
+            .iter()
+            .map(|word| word.value.replace('\0', &COMPUTED.to_string()))
+            .skip_while(String::is_empty)
+            .collect(),
         Command::Shell(text) => vec!["sh".to_owned(), "-c".to_owned(), one_line(text.value)],
         _ => vec![COMPUTED.to_string()],
     }

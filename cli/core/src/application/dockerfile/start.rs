@@ -31,8 +31,8 @@ const LAUNCHERS: [(&str, usize); 14] = [
 ];
 
 /// The commands that steer a script, print, or manage users and modes, which a container on Dhow does not have.
-const QUIET: &str = ": [ [[ break case cd chgrp chmod chown continue echo exit export false for function groupmod kill local \
-    printf read return set shift sleep test trap true ulimit umask unset usermod wait";
+const QUIET: &str = ": [ [[ break case cd chgrp chmod chown continue declare echo exit export false for function groupmod kill local \
+    printf read readonly return set shift sleep test trap true ulimit umask unset usermod wait";
 
 /// The places of programs that a command names without a path.
 const PATH: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/bin", "/usr/local/sbin"];
@@ -69,7 +69,8 @@ pub(super) fn follow(
     listing: &Listing,
 ) {
     let Some(line) = lines.iter().flatten().map(|(_, line)| *line).next_back() else { return };
-    let words = lines.into_iter().flatten().flat_map(|(words, _)| words).collect();
+    image.command = lines.into_iter().flatten().flat_map(|(words, _)| words).collect();
+    let words = image.command.clone();
     let mut start =
         Start { words, directory: image.directory.0.clone(), file: image.path.clone(), line, ..Start::default() };
     for _ in 0..SCRIPTS_MAX {
@@ -174,18 +175,58 @@ fn read(image: &mut Image, caller: &Start, script: &Script) -> Option<Start> {
         }
         let is_function =
             |start: &Start| ["()", " ()"].iter().any(|end| script.text.contains(&format!("{}{end}", start.words[0])));
-        let program = shell.apply(&step, image).filter(|start| !start.words.is_empty() && !is_function(start));
+        let program = shell
+            .apply(&step, image)
+            .filter(|start| !start.words.is_empty() && !is_function(start) && !start.words[0].contains('*'));
         programs.extend(program.map(|start| (start, step.is_conditional)));
         if programs.len() + image.other_steps.len() > PROGRAMS_MAX || shell.expanded_bytes > EXPANDED_BYTES_MAX {
             return None;
         }
     }
+    choose(image, programs, &script.arguments)
+}
+
+/// Takes the program that ends a script. `programs` tells for each whether it runs only under a condition.
+fn choose(image: &mut Image, programs: Vec<(Start, bool)>, arguments: &[String]) -> Option<Start> {
     let certain = programs.iter().position(|(start, is_conditional)| start.is_final && !is_conditional);
-    let end = programs.len().checked_sub(1)?;
-    let likely = programs.iter().rposition(|(start, _)| start.is_final && !start.words[0].contains(COMPUTED));
-    let (last, _) = programs.remove(certain.or(likely.filter(|_| programs[end].1)).unwrap_or(end));
-    image.other_steps.extend(programs.into_iter().map(|(start, _)| start).filter(|it| it.words != last.words));
+    let end = certain.or(programs.len().checked_sub(1))?;
+    let (mut last, is_conditional) = programs[end].clone();
+    // Without `exec`, each branch at the end may hold the program.
+    let branches = programs.iter().rposition(|(_, is_conditional)| !is_conditional).map_or(0, |index| index + 1);
+    let has_exec = programs.iter().any(|(start, _)| start.is_final);
+    let is_rival = |index: usize, start: &Start| {
+        let could_end = start.is_final || (is_conditional && !has_exec && index >= branches);
+        could_end && index < end && start.words != last.words && !start.words[0].contains(COMPUTED)
+    };
+    let (rivals, others): (Vec<_>, Vec<_>) =
+        programs.iter().enumerate().partition(|(index, it)| is_rival(*index, &it.0));
+    let others = others.into_iter().map(|(_, (start, _))| start).filter(|start| start.words != last.words);
+    image.other_steps.extend(others.cloned());
+    if !rivals.is_empty() {
+        let all = rivals.iter().map(|(_, (start, _))| start).chain([&last]);
+        let all: Vec<_> = all.map(|start| format!("`{}` (line {})", start.shown(), start.line)).collect();
+        let given =
+            if arguments.is_empty() { String::new() } else { format!(", and gets `{}`", shell::join(arguments)) };
+        let result = if is_conditional { "`entry` is a guess, without arguments" } else { "The last one was taken" };
+        image.questions.push(format!(
+            "Which command should run? {} chooses between {}{given}. {result}",
+            last.file,
+            all.join(" and ")
+        ));
+        if is_conditional {
+            last.words = vec![COMPUTED.to_string()];
+        }
+    }
     Some(last)
+}
+
+impl Start {
+    /// The command for a message.
+    pub(in crate::application) fn shown(&self) -> String {
+        self.text
+            .as_deref()
+            .map_or_else(|| shell::join(&self.words).replace(COMPUTED, "$(…)"), |it| it.trim().to_owned())
+    }
 }
 
 /// The state of a script that is being read.

@@ -103,6 +103,12 @@ fn the_last_stage_is_translated() {
             &[("cmd/daemon/db.go", "import _ \"modernc.org/sqlite\"\nsql.Open(\"sqlite\", \"a.db\")")],
             "entry ./cmd/daemon; directory /srv; port 3000; volume /srv",
         ),
+        (
+            GO,
+            "CMD daemon -a b $(cat options)",
+            &[],
+            r#"entry ./cmd/daemon; arguments ["-a", "b"]; directory /code; port 3000"#,
+        ),
         (NODE, "CMD [\"node\", \"absent.js\"]", &[], "entry npm start"),
         (
             PYTHON,
@@ -145,6 +151,7 @@ fn the_dockerfile_for_production_is_found() {
 #[test]
 fn each_line_that_is_not_translated_is_named() {
     let doubling = format!("ENV A=1\n{}", "ENV A=$A$A\n".repeat(15));
+    let folders = format!("VOLUME {}", "/a ".repeat(1001));
     let nested = format!("ENV A={}", "${A:-".repeat(5000));
     for (text, expected) in [
         ("RUN <<EOF\nit's\nEOF\nUSER a\nEXPOSE 1-2\nENV A=$UNSET\nWORKDIR /code", "4 7 8 9"),
@@ -157,6 +164,7 @@ fn each_line_that_is_not_translated_is_named() {
         ("UNKNOWN a", "4"),
         (&doubling, "19"),
         (&nested, "4"),
+        (&folders, "4"),
     ] {
         let lines = with_dockerfile(PYTHON, text, &[("link", "")]).report.untranslated();
         let numbers = lines.iter().filter_map(|line| line.strip_prefix("  Dockerfile:")?.split(' ').next());
@@ -224,6 +232,58 @@ fn a_doubtful_guess_is_a_question() {
     let questions =
         adopt(&[("package.json", package), ("bin.js", "fs.mkdirSync(process.env.UPLOADS)")]).report.questions;
     assert!(questions.len() == 1 && questions[0].contains("bin.js:1"), "{questions:?}");
+}
+
+#[test]
+fn a_doubtful_statement_is_a_question() {
+    let branches = "if [ $A = 1 ]; then node src/main.ts; else node dev.js; fi";
+    let download = "FROM a AS tool\nFROM b\nCOPY --from=tool /tool /\nCOPY . /src\nCMD /tool copy -db /data/a.db";
+    let targets = "FROM a AS production\nENV A=1\nCMD npm start\nFROM a AS other\nCMD node dev.js";
+    let seed = [("dev.js", "fs.writeFileSync('data/sample.yaml')")];
+    for (project, text, more, expected, question) in [
+        (NODE, "CMD ./a.sh", &[("a.sh", branches)][..], "entry npm start", "Which command"),
+        (
+            NODE,
+            "CMD ./a.sh",
+            &[("a.sh", "[ $A ] && exec node a.js\nexec node dev.js")],
+            "entry node dev.js",
+            "Which command",
+        ),
+        (NODE, "ENTRYPOINT node dev.js", &[], "entry node dev.js", "Do you pass `args`"),
+        (NODE, targets, &[], "entry npm start; A=1", ""),
+        (NODE, "FROM a AS dev\nCMD npm start", &[], "entry npm start", "Is the stage"),
+        (NODE, "FROM a AS web\nCMD npm start\nFROM web AS more\nENV A=1", &[], "entry npm start; A=1", "Is the stage"),
+        (
+            NODE,
+            "ENV JWT_SECRET=a URL=db://a:b@c TLS_KEY=/a SALT=",
+            &[],
+            "entry npm start; SALT=; TLS_KEY=/a",
+            "Which value",
+        ),
+        (NODE, "CMD node dist/absent.js", &[], "entry node dist/absent.js", "Does the `build`"),
+        (NODE, "ENTRYPOINT []\nCMD node dev.js", &seed, "entry node dev.js", "Must the files"),
+        (
+            NODE,
+            "ENTRYPOINT [\"\"]\nWORKDIR $A\nVOLUME b /c.db\nENV DATA_DIR=/d",
+            &[],
+            "entry npm start; volume /d; DATA_DIR=/d",
+            "",
+        ),
+        (NODE, "CMD sh link", &[("link", "export A=1\nnode dev.js")], "entry npm start", ""),
+        (&[GO_MOD, ("main.go", "func main() {}")], download, &[], "entry .; volume /data", ""),
+    ] {
+        let adoption = with_dockerfile(project, text, more);
+        assert_eq!(summary(&adoption), expected, "{text}");
+        let questions = adoption.report.questions.concat();
+        assert!(questions.starts_with(question) && questions.is_empty() == question.is_empty(), "{text}: {questions}");
+    }
+}
+
+#[test]
+fn the_ignore_file_of_a_dockerfile_limits_the_sources() {
+    let files = [("docker/Dockerfile", ""), ("docker/Dockerfile.dockerignore", "# a\n*.js\n!dev.js\n[")];
+    let settings = Settings::parse(&adopt(&[&files, NODE].concat()).settings.text).unwrap();
+    assert_eq!(settings.build.sources.unwrap(), [".", "!*.js", "dev.js"]);
 }
 
 #[test]

@@ -95,6 +95,10 @@ impl Reader<'_> {
     fn copy_from_stage(&mut self, index: usize, source: &str, target: &Target) -> Result<(), &'static str> {
         let Stage { layout, directory, used, .. } = &self.done[index];
         self.stage.used.extend(used);
+        // Such a stage downloads or builds another program.
+        if layout.copies.is_empty() && !self.sources.iter().any(|(stage, _)| used.contains(stage)) {
+            return Err(OUTSIDE);
+        }
         let source = resolve("", source.strip_suffix("/*").unwrap_or(source));
         let name = base_name(&source).to_owned();
         let pattern = glob::Pattern::new(&source).ok().filter(|_| source.contains(['*', '?', '[']));
