@@ -205,7 +205,7 @@ func statInto(address uintptr, stat func(*Stat_t) error) error {
 	err := stat(&st)
 	if err == nil {
 		*at[linux_Stat_t](address) = linux_Stat_t{
-			Dev: st.Dev, Ino: st.Ino, Mode: st.Mode, Nlink: uint32(st.Nlink), Size: st.Size,
+			Dev: st.Dev, Ino: st.Ino, Mode: st.Mode, Nlink: uint32(st.Nlink), Uid: st.Uid, Gid: st.Gid, Size: st.Size,
 			Blksize: int32(st.Blksize), Blocks: st.Blocks, Atim: st.Atim, Mtim: st.Mtim, Ctim: st.Ctim,
 		}
 	}

@@ -39,6 +39,7 @@ func setDefaultMode(st *Stat_t) {
 	if int(st.Filetype) < len(fileTypes) {
 		st.Mode |= fileTypes[st.Filetype]
 	}
+	st.Uid, st.Gid = userID, userID
 	st.Blksize, st.Blocks = 4096, (st.Size+511)/512
 	st.Atim, st.Mtim, st.Ctim = NsecToTimespec(int64(st.Atime)), NsecToTimespec(int64(st.Mtime)), NsecToTimespec(int64(st.Ctime))
 }

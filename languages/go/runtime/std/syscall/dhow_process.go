@@ -1,12 +1,12 @@
-// Gives the program the identity of a container's first process, which is root without capabilities.
+// Gives the program the identity of a container's first process, whose user has no privileges.
 
 package syscall
 
 import "sync/atomic"
 
 const (
-	// rootID is also the owner and the group that every file reports.
-	rootID = 0
+	// userID is that of Go's own port, on which programs that refuse root rely. It also owns every file.
+	userID = 1
 	// unchangedID makes Chown keep the owner or the group.
 	unchangedID = -1
 )
@@ -27,13 +27,13 @@ func init() {
 
 func Getpid() int  { return 1 }
 func Getppid() int { return 0 }
-func Getuid() int  { return rootID }
-func Geteuid() int { return rootID }
-func Getgid() int  { return rootID }
-func Getegid() int { return rootID }
+func Getuid() int  { return userID }
+func Geteuid() int { return userID }
+func Getgid() int  { return userID }
+func Getegid() int { return userID }
 
 func Getgroups() ([]int, error) {
-	return []int{rootID}, nil
+	return []int{userID}, nil
 }
 
 func Umask(mask int) int {
@@ -54,7 +54,7 @@ func Fchown(fd, uid, gid int) error {
 
 // keepOwner refuses to give away a file that was found.
 func keepOwner(lookup error, uid, gid int) error {
-	isKept := func(id int) bool { return id == rootID || id == unchangedID }
+	isKept := func(id int) bool { return id == userID || id == unchangedID }
 	if lookup == nil && !(isKept(uid) && isKept(gid)) {
 		return EPERM
 	}
