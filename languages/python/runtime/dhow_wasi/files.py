@@ -323,6 +323,11 @@ class _Overlay:
         if not (is_active and args and isinstance(args[0], (str, os.PathLike))):
             return self.real(*args, **options)
         given = os.fsdecode(args[0])
+        # wasi-libc takes an empty path for the working directory.
+        if is_mounted and not given:
+            if self.__name__ == "access":
+                return False
+            raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), given)
         if self.writes(*args[1:], **options):
             _unpack(given)
         path = _absolute(given)

@@ -17,6 +17,9 @@ from componentize_py_types import Err
 
 from . import files, identity, waiting
 
+# The signals that end no process by default.
+HARMLESS = {signal.SIGCHLD, signal.SIGCONT, signal.SIGURG, signal.SIGWINCH}
+
 _set_handler = signal.signal
 # The file, its stream and its pollable. None of them may be freed before the next.
 _notice: list[Any] = []
@@ -75,7 +78,7 @@ def _raise(number: int, /) -> None:
             handler(number, sys._getframe(1))
     elif number == signal.SIGINT and handler != signal.SIG_IGN:
         raise KeyboardInterrupt
-    elif handler != signal.SIG_IGN:
+    elif handler != signal.SIG_IGN and number not in HARMLESS:
         _exit.exit_with_code(128 + number)
 
 
