@@ -2,7 +2,7 @@
 
 use super::Application;
 use super::container::for_kubernetes;
-use super::dockerfile::{Image, Start};
+use super::dockerfile::{Image, Start, commands};
 use super::paths::absolute;
 use super::report::Report;
 use super::rules::Hit;
@@ -158,8 +158,9 @@ impl Application<'_> {
             .iter()
             .filter_map(|it| it.strip_prefix("node ")?.split(' ').find(|it| !it.starts_with('-')))
             .next();
-        if let Some(file) = file.filter(|_| image.takes_arguments) {
-            let command = list(&["node".to_owned(), file.to_owned()]);
+        if let Some(entry) = self.entry.as_ref().filter(|_| file.is_some() && image.takes_arguments) {
+            let spell = |word: String| for_kubernetes(&word, &mut BTreeMap::new(), &mut Report::default());
+            let command = list(&Vec::from_iter(commands(entry).flat_map(|start| start.words).map(spell)));
             report
                 .ask(format!("Do you pass `args`? On Dhow they replace the script, so also set `command: {command}`"));
         }
