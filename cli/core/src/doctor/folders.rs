@@ -3,7 +3,7 @@
 use dhow_languages::sources::is_within;
 
 /// Folders that are too general for a mount. Those below them can have one.
-const GENERAL: &str = "/etc /home /mnt /opt /root /srv /usr /usr/local /usr/share /usr/src /var /var/lib /var/log";
+const GENERAL: &str = "/etc /home /mnt /opt /root /srv /usr /usr/local /usr/share /usr/src /var /var/lib";
 
 /// Folders that belong to a runtime or the node, with all below them.
 const RESERVED: [&str; 4] = ["/etc/ssl", "/proc", "/sys", "/usr/lib"];
@@ -15,7 +15,8 @@ const TEMPORARY: [&str; 4] = ["tmp", "temp", ".tmp", ".temp"];
 const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 
 pub(super) fn is_temporary(file: &str) -> bool {
-    file.rsplit('/').skip(1).any(|folder| TEMPORARY.contains(&folder))
+    // A log could fill the claim that also holds the data.
+    is_within(file, "/var/log") || file.rsplit('/').skip(1).any(|folder| TEMPORARY.contains(&folder))
 }
 
 /// Returns the outermost folder of a file that has none of the `packed` files, which a mount would hide.

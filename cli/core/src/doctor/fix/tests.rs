@@ -61,7 +61,7 @@ fn what_was_seen_is_added_once() {
     // The text after the Deployment, what its program did, and how often the difference has each text.
     for (more, did, expected) in [
         (&[][..], "[::]:3000", &[("{name: http, containerPort: 3000}", 1), ("kind: Service", 1), ("tcpSocket", 1)][..]),
-        (&[], "127.0.0.1:3000 [::]:40000 /app/a.db /app/tmp/a", &[("+", 0)]),
+        (&[], "127.0.0.1:3000 [::]:40000 /app/a.db /app/tmp/a /var/log/a/b", &[("+", 0)]),
         (&[PORT, SERVICE], "[::]:3000", &[("-               containerPort: 8080\n+", 1), ("+", 1)]),
         (&[PORT, SERVICE], "[::]:8080 [::]:9100", &[("containerPort: 9100}", 1), ("targetPort: tcp-9100}", 1)]),
         (&[PORT, public.as_str()], "[::]:8080 [::]:9100", &[("containerPort: 9100}", 1), ("+", 1)]),
