@@ -70,6 +70,15 @@ async function main() {
     filter: (file) => !file.endsWith("secret"),
   });
   assert.deepEqual(fs.readdirSync("copy"), ["b"]);
+  fs.writeFileSync("kept", "kept");
+  fs.mkdirSync("linked");
+  fs.linkSync("kept", "linked/b");
+  await fs.promises.cp("./folder/", "linked", {
+    recursive: true,
+    filter: (file) => file !== "folder/secret",
+  });
+  assert.deepEqual(fs.readdirSync("linked"), ["b"]);
+  assert.equal(fs.readFileSync("kept", "utf8"), "kept");
   assert.deepEqual(fs.readdirSync("copy", "hex"), ["62"]);
   assert.deepEqual(
     fs.readdirSync("copy", { encoding: "latin1", recursive: true }),

@@ -144,6 +144,18 @@ const CASES = [
 
   [() => structuredClone(new TypeError()).name, "TypeError"],
   [
+    () => {
+      class Tagged extends Map {
+        get [Symbol.toStringTag]() {
+          return "Tagged";
+        }
+      }
+      return structuredClone(new Tagged([[1, 2]])).get(1);
+    },
+    2,
+  ],
+  [() => structuredClone([].values()), 25],
+  [
     () => Object.keys(structuredClone(JSON.parse('{"__proto__":{}}'))),
     ["__proto__"],
   ],

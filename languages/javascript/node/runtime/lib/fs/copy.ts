@@ -1,7 +1,7 @@
 // `fs.cp`.
 
 import type * as Fs from "node:fs";
-import { dirname, resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
 import { createSystemError } from "__wasm_rquickjs_builtin/internal/fs/shared";
 import { validateFunction } from "__wasm_rquickjs_builtin/internal/validators";
 import { builtin } from "../builtin.js";
@@ -54,11 +54,30 @@ export function cpSync(
       });
     fs.mkdirSync(to, { recursive: true });
     for (const name of fs.readdirSync(from))
-      cpSync(`${from}/${name}`, `${to}/${name}`, options);
-  } else if (force || errorOnExist || !fs.existsSync(to)) {
-    fs.mkdirSync(dirname(to), { recursive: true });
-    fs.copyFileSync(from, to, force ? 0 : fs.constants.COPYFILE_EXCL);
+      cpSync(join(from, name), join(to, name), options);
+    return;
   }
+  const existing = fs.lstatSync(to, { throwIfNoEntry: false });
+  if (existing && !force) {
+    if (!errorOnExist) return;
+    throw createSystemError({
+      code: "ERR_FS_CP_EEXIST",
+      message: "Target already exists",
+      syscall: "cp",
+      path: to,
+    });
+  }
+  if (fs.existsSync(to) && fs.realpathSync(to) === fs.realpathSync(from))
+    throw createSystemError({
+      code: "ERR_FS_CP_EINVAL",
+      message: "Cannot copy a path onto itself",
+      syscall: "cp",
+      path: to,
+    });
+  // Writing through a link would change another file.
+  if (existing && !existing.isDirectory()) fs.unlinkSync(to);
+  fs.mkdirSync(dirname(to), { recursive: true });
+  fs.copyFileSync(from, to);
 }
 
 export function cp(

@@ -12,6 +12,7 @@ function getHeapStatistics(): Record<string, number> {
   return {
     total_heap_size: heapTotal,
     total_physical_size: rss,
+    total_available_size: heap_size_limit - heapUsed,
     used_heap_size: heapUsed,
     heap_size_limit,
     external_memory: external,

@@ -14,7 +14,9 @@ const ERRORS = [
   URIError,
 ];
 const UNCLONEABLE =
-  /^(Promise|Symbol|URL(SearchParams)?|Weak(Map|Ref|Set)|\w+Stream|\w*Generator)$/;
+  /^(Promise|Symbol|URL(SearchParams)?|Weak(Map|Ref|Set)|Headers|Request|Response|FormData|\w+Stream|\w*Generator|.*Iterator)$/;
+/** A subclass of these may have a tag of its own. */
+const BASES = [Date, Error, Map, RegExp, Set];
 
 type Copies = Map<object, object>;
 type View = new (
@@ -64,6 +66,8 @@ function clone(value: unknown, copies: Copies): unknown {
 function cloneWhole(value: object, copies: Copies): object | undefined {
   if (Array.isArray(value)) return undefined;
   if (CLONE in value) return (value[CLONE] as () => object)();
+  if (value instanceof DOMException)
+    return new DOMException(value.message, value.name);
   const kind = kindOf(value);
   if (ArrayBuffer.isView(value)) {
     const buffer = clone(value.buffer, copies) as ArrayBufferLike;
@@ -83,6 +87,8 @@ function cloneWhole(value: object, copies: Copies): object | undefined {
     case "ArrayBuffer":
       if ((value as ArrayBuffer).detached)
         throw uncloneable("A detached ArrayBuffer");
+      if ((value as ArrayBuffer).resizable)
+        throw unsupported("Cloning a resizable `ArrayBuffer`");
       return (value as ArrayBuffer).slice(0);
     case "BigInt":
     case "Boolean":
@@ -146,7 +152,10 @@ function define(
 
 /** Unlike `instanceof`, this also knows the objects of a context of `vm`. */
 function kindOf(value: object): string {
-  return Object.prototype.toString.call(value).slice("[object ".length, -1);
+  const tag = Object.prototype.toString.call(value);
+  const base =
+    Symbol.toStringTag in value && BASES.find((it) => value instanceof it);
+  return base ? base.name : tag.slice("[object ".length, -1);
 }
 
 function uncloneable(what: string): DOMException {
