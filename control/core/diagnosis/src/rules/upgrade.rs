@@ -142,7 +142,9 @@ const CHANGES: &[Change] = &[
         kinds: &["PersistentVolumeClaim"],
         affects: |cluster, claim| {
             let class = cluster.get("StorageClass", "", meta::text(claim, "spec.storageClassName"));
-            let is_small = |node: &Tree| meta::annotation(node, VOLUME_FEATURES).is_none_or(str::is_empty);
+            let is_small = |node: &Tree| {
+                !meta::annotation(node, VOLUME_FEATURES).unwrap_or_default().split(',').any(|it| it == "replication")
+            };
             class.is_some_and(|it| it["provisioner"] == REPLICATED_DRIVER && it["parameters"]["nodeSelector"].is_null())
                 && cluster.all("Node").any(is_small)
         },

@@ -12,7 +12,9 @@ DaemonSet:
   - metadata: {name: configured, annotations: *waves}
     spec: &configured {template: {spec: {containers: [{envFrom: [{secretRef: {name: a}}]}]}}}
   - spec: *configured
-Node: [{metadata: {name: small}}, {metadata: {name: full, annotations: {dhow.dev/volume-features: replication}}}]
+Node:
+  - metadata: {name: small, annotations: {dhow.dev/volume-features: "prefetch,external-stores"}}
+  - metadata: {name: full, annotations: {dhow.dev/volume-features: "prefetch,replication"}}
 AgentUpdate: [{metadata: {name: agents}}]
 HorizontalPodAutoscaler:
   - {metadata: {name: requests}, spec: {metrics: [{pods: {metric: {name: http_requests_per_second}}}]}}

@@ -346,6 +346,7 @@ impl Database {
     /// Prepares the connection for another instance, and frees its cache. Returns `false` if it cannot be reused.
     pub(super) fn recycle(&mut self) -> bool {
         self.has_written = false;
+        self.context.rules.changed_table.take();
         // SAFETY: the connection is open, and none of these calls reaches a file.
         self.context.enter(|| unsafe {
             let is_clean = ffi::sqlite3_get_autocommit(self.raw.db) != 0

@@ -145,6 +145,11 @@ impl Session {
     /// Closes the connection as its program asks. If it was the last one, the database's file is complete afterward.
     pub(super) async fn close(&self) {
         let Some(mut lease) = self.lease.try_lock().ok().and_then(|mut lease| lease.take()) else { return };
+        let note = |database: &mut Database| {
+            database.note_unenforced_keys();
+            Ok(())
+        };
+        let _is_only_a_note = lease.run(note).await;
         // Programs do not look at a hidden file.
         if lease.database().is_some_and(|database| database.is_hidden() && database.recycle()) {
             return lease.release();

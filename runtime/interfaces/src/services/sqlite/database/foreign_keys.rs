@@ -14,9 +14,9 @@ const HAS_KEY: &str = "SELECT 1 FROM main.sqlite_schema s, pragma_foreign_key_li
     WHERE s.type = 'table' AND s.sql LIKE '%references%' AND (s.name = ?1 OR k.[table] = ?1 COLLATE NOCASE) LIMIT 1";
 
 impl Database {
-    /// Checks the table that the previous statement has changed. It runs before the next one, so that it never
-    /// delays the answer to a commit.
-    pub(super) fn note_unenforced_keys(&mut self) {
+    /// Checks the table that the previous statement has changed. It runs before the next one or the close, so
+    /// that it never delays the answer to a commit.
+    pub(in super::super) fn note_unenforced_keys(&mut self) {
         let Some(table) = self.context.rules.changed_table.take() else { return };
         if table.starts_with("sqlite_") {
             // The schema has changed.
