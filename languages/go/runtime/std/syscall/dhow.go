@@ -17,13 +17,14 @@ var hasOneTree = sync.OnceValue(func() bool {
 
 // preparePath returns the directory that the node has opened for a path, and the rest of the path.
 //
-// Go's own function drops the name before "..", which may be a symbolic link, and looks for /database in a mount at /data.
+// Go's own function drops the name before "..", which may be a symbolic link, drops a final ".", and looks for /database in a mount at /data.
 func preparePath(path string) (int32, *byte, size) {
+	endsInDot := stringslite.HasSuffix(path, "/.")
 	if !isAbs(path) {
 		path = cwd + "/" + path
 	}
 	directory := opendir{fd: -1}
-	if stringslite.Index(path, "..") >= 0 && hasOneTree() {
+	if (stringslite.Index(path, "..") >= 0 || endsInDot) && hasOneTree() {
 		directory = preopens[0]
 	} else {
 		path = joinPath("/", path)

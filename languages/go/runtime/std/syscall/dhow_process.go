@@ -9,6 +9,8 @@ const (
 	userID = 1
 	// unchangedID makes Chown keep the owner or the group.
 	unchangedID = -1
+	// highestSignal is Linux's SIGRTMAX.
+	highestSignal = 64
 )
 
 // DeliverSignal is set if the program imports os/signal. It reports whether the program handles or ignores the signal.
@@ -76,6 +78,11 @@ func Sysctl(key string) (string, error) {
 func Kill(pid int, signal Signal) error {
 	if pid > Getpid() || pid < -Getpid() {
 		return ESRCH
+	}
+	if signal > highestSignal {
+		return EINVAL
+	} else if signal == SIGSTOP {
+		return ENOSYS
 	}
 	isHandled := signal != 0 && signal != SIGKILL && DeliverSignal != nil && DeliverSignal(signal)
 	if !isHandled && isFatal(signal) {
