@@ -110,7 +110,7 @@ impl Application<'_> {
         let script = migration.filter(|_| self.support.command_prefix.is_some()).and_then(|it| it.words.get(1..2));
         text.extend(script.map(|script| format!("commands = {}\n", list(script))));
         text.extend((!include.is_empty()).then(|| format!("include = {}\n", list(include))));
-        text.push_str(&format!("\n[build]\nsources = {}\n", list(&self.build_sources())));
+        text.push_str(&format!("\n[build]\nsources = {}\n", list(&self.build_sources(migration.is_some()))));
         let variables =
             self.build_variables(report).into_iter().map(|(name, value)| format!("{name} = {}", quoted(&value)));
         let variables: Vec<_> = variables.collect();

@@ -40,7 +40,7 @@ const SECRET: &str =
     r"(?i)^(\w*_)?(APIKEY|KEY|PASS|PASSWD|PASSWORD|SALT|SECRET|TOKEN)=[^/]|=\w[\w+]*://[^/@:]*:[^/@]+@";
 
 /// The settings and commands that are meant for development.
-const DEVELOPMENT: &str = r"(?i)^(\w+_ENV|ENV|ENVIRONMENT)=dev(elopment)?$|^(DJANGO_|FLASK_)?DEBUG=(1|true)$|^(npm|pnpm|yarn) (run )?(start:)?dev\b";
+const DEVELOPMENT: &str = r"(?i)^(\w+_ENV|ENV|ENVIRONMENT)=dev(elopment)?$|^(\w+_)?DEBUG=(1|true)$|^\w+_MODE=debug$|^--(dev|debug)$|^(npm|pnpm|yarn) (run )?(start:)?dev\b";
 
 impl Application<'_> {
     /// The directory that mirrors the Dockerfile's, as far as the language's build can start a program there.
@@ -189,6 +189,10 @@ impl Application<'_> {
             variables.insert("HOME".to_owned(), home.as_str().to_owned());
         }
         let settings = variables.iter().map(|(name, value)| format!("{name}={value}")).chain(self.entry.clone());
+        let arguments = image.start.iter().filter(|_| self.is_stated).flat_map(|start| start.words.clone());
+        let scripts =
+            if self.entry.as_deref() == Some("npm start") { self.values(&self.rules.script) } else { Vec::new() };
+        let settings = settings.chain(arguments).chain(scripts.iter().flat_map(|it| it.split(' ')).map(str::to_owned));
         for setting in settings.filter(|it| development.is_match(it)) {
             report.ask(format!("`{setting}` is a setting for development. Should the application run with it?"));
         }

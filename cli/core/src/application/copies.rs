@@ -110,9 +110,12 @@ impl Application<'_> {
         !is_made && !regex(REPLACED).is_match(&copy.to) && !path.as_ref().is_some_and(|it| self.is_built_site(it))
     }
 
-    /// The value of `sources`: the paths that the Dockerfile's stages read.
-    pub(super) fn build_sources(&self) -> Vec<String> {
-        let sources = BTreeSet::from_iter(self.image().sources.iter().cloned());
+    /// The value of `sources`: the paths of the final stage, or else those that any of the stages read.
+    pub(super) fn build_sources(&self, has_job: bool) -> Vec<String> {
+        // A package's script may migrate with files that only a build stage has.
+        let own = self.final_sources().filter(|_| !has_job || self.support.command_prefix.is_none());
+        let is_final = own.is_some();
+        let sources = own.unwrap_or_else(|| self.image().sources.iter().cloned().collect());
         let is_plain = |path: &String| {
             !path.is_empty()
                 && !path.starts_with('!')
@@ -120,9 +123,35 @@ impl Application<'_> {
                 && !path.contains(char::is_control)
         };
         let has_entry = self.sources.files.first().is_some_and(|(file, _)| self.image().layout.has(file));
-        let is_exact = self.support.compiler.is_none() && has_entry && sources.iter().all(is_plain);
+        let is_exact = self.support.compiler.is_none() && (has_entry || is_final) && sources.iter().all(is_plain);
         let copied = if is_exact { sources.into_iter().collect() } else { vec![".".to_owned()] };
         [copied, self.project.exclusions.clone()].concat()
+    }
+
+    /// The patterns for the project's paths in the final stage, if these are known to hold the program.
+    fn final_sources(&self) -> Option<BTreeSet<String>> {
+        let image = self.image();
+        let wildcards = image.sources.iter().filter(|it| it.contains(['*', '?']));
+        let wildcards: Vec<_> = wildcards.filter_map(|it| glob::Pattern::new(it).ok()).collect();
+        let replaced = regex(REPLACED);
+        let mut sources = BTreeSet::new();
+        for copy in image.layout.copies.iter().filter(|copy| !replaced.is_match(&copy.to)) {
+            match &copy.origin {
+                Origin::Project(path) | Origin::Built { path: Some(path), .. } => {
+                    let wildcard = wildcards.iter().find(|it| it.matches(path));
+                    sources.insert(wildcard.map_or(path.clone(), glob::Pattern::to_string));
+                }
+                Origin::Built { .. } => return None,
+                Origin::Text(_) => {}
+            }
+        }
+        let file =
+            self.entry.as_ref()?.strip_prefix("node ").and_then(|it| it.split(' ').find(|it| !it.starts_with('-')));
+        let has_program =
+            file.or(self.sources.files.first().map(|(path, _)| path.as_str())).is_some_and(|it| image.layout.has(it));
+        // It tells Node.js the kind of the modules, and the build reads it.
+        sources.extend(self.support.command_prefix.map(|_| "package.json".to_owned()));
+        has_program.then_some(sources)
     }
 
     /// Names the copies whose files the program will not find where the Dockerfile puts them.

@@ -162,6 +162,7 @@ fn each_line_that_is_not_translated_is_named() {
         ("FROM a AS unused\nRUN a\nFROM b\nVOLUME /tmp\nCMD supervisord", "1 4 5"),
         ("CMD node a.js && node dev.js $(hostname)", "4"),
         ("UNKNOWN a", "4"),
+        ("COPY --exclude=a.py src /code/src", "4"),
         (&doubling, "19"),
         (&nested, "4"),
         (&folders, "4"),
@@ -197,7 +198,10 @@ fn a_volume_in_the_working_directory_is_mounted_under_both_paths() {
     let mount = |path| json!({"name": "claim", "mountPath": path, "subPath": "files/app/state"});
     let mounts = &objects(&adoption)[0]["spec"]["template"]["spec"]["containers"][0]["volumeMounts"];
     assert_eq!(*mounts, json!([mount("/app/state"), mount("/srv/state")]));
-    assert_eq!(Settings::parse(&adoption.settings.text).unwrap().build.sources.unwrap(), ["*.js*"]);
+    assert_eq!(Settings::parse(&adoption.settings.text).unwrap().build.sources.unwrap(), ["*.js*", "package.json"]);
+    let stages = "FROM a AS b\nCOPY . /b\nFROM a\nWORKDIR /a\nCOPY --from=b /b/dist dist\nCOPY --from=b /b/node_modules node_modules\nCMD node dist/main.js";
+    let settings = Settings::parse(&with_dockerfile(NODE, stages, &[]).settings.text).unwrap();
+    assert_eq!(settings.build.sources.unwrap(), ["dist", "package.json"]);
 }
 
 #[test]
@@ -256,6 +260,7 @@ fn a_doubtful_statement_is_a_question() {
             "entry node dev.js -d ${D}",
             r#"Do you pass `args`? On Dhow they replace the script, so also set `command: ["node", "dev.js", "-d", "$(D)"]`"#,
         ),
+        (NODE, "CMD node dev.js --dev", &[], "entry node dev.js --dev", "`--dev` is a setting"),
         (NODE, targets, &[], "entry npm start; A=1", ""),
         (NODE, "FROM a AS dev\nCMD npm start", &[], "entry npm start", "Is the stage"),
         (NODE, "FROM a AS web\nCMD npm start\nFROM web AS more\nENV A=1", &[], "entry npm start; A=1", "Is the stage"),

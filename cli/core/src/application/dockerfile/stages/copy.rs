@@ -36,7 +36,12 @@ impl Reader<'_> {
         let target = Target { path, is_directory, line };
         let from = options.iter().find(|it| it.name.value == "from").and_then(|it| it.value.as_ref());
         let from = from.map(|name| self.stage_named(&self.value(&name.value)).ok_or(OUTSIDE)).transpose()?;
-        let mut result = Ok(());
+        let is_special = options.iter().any(|it| matches!(&*it.name.value, "exclude" | "parents"));
+        let mut result = if is_special {
+            Err("`--exclude` and `--parents` are ignored. Check `sources` and `include`")
+        } else {
+            Ok(())
+        };
         for source in sources {
             let copied = match (source, from) {
                 _ if self.stage.layout.copies.len() > COPIES_MAX => break,
