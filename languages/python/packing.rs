@@ -2,7 +2,7 @@
 
 use super::pathlib::glob;
 use crate::packing::{APP_TABLE, Embedding, named};
-use crate::selection::{self, Kind, Selection, is_visible};
+use crate::selection::{self, Kind, Selection, Tree, is_visible};
 use crate::sources::regex;
 use crate::tools::Toolchain;
 use std::collections::BTreeSet;
@@ -63,9 +63,8 @@ pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Resu
     }
     // The build's own files change while they are copied.
     packed.retain(|file| !file.starts_with(crate::recipe::BUILD_DIRECTORY));
-    let (withheld, packed): (BTreeSet<_>, _) = packed.into_iter().partition(|file| tree.is_withheld(file));
-    // The warning about ignored files names the others.
-    present.retain(|file| !withheld.contains(file) || has_ending(file, "sql"));
+    let packed = selection.withhold(packed);
+    present.retain(|file| !selection.withheld.contains(file));
     let size = |file: &PathBuf| if let Some(Kind::File { bytes }) = tree.kind(file) { bytes } else { 0 };
     if packed.iter().map(size).fold(0, u64::saturating_add) > PACKED_MIB_MAX << 20
         && let Some(largest) = packed.iter().max_by_key(|file| size(file))
@@ -75,7 +74,7 @@ pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Resu
             "the files to pack exceed {PACKED_MIB_MAX} MiB; move some, such as {largest}, to a volume"
         ));
     }
-    selection.messages.extend(remarks(&present, &packed));
+    selection.messages.extend(remarks(tree, &present, &packed));
     Ok(packed)
 }
 
@@ -99,20 +98,22 @@ fn files_below(selection: &mut Selection<'_>, folder: &Path) -> Result<BTreeSet<
 }
 
 /// Names the files that the program may miss.
-fn remarks(present: &BTreeSet<PathBuf>, packed: &BTreeSet<PathBuf>) -> Vec<String> {
+fn remarks(tree: &dyn Tree, present: &BTreeSet<PathBuf>, packed: &BTreeSet<PathBuf>) -> Vec<String> {
     let [sources, databases] = [SOURCES, DATABASES].map(regex);
     let left = present.difference(packed).map(|file| file.display().to_string()).filter(|it| !sources.is_match(it));
     let (databases, others): (BTreeSet<_>, _) = left.partition(|file| databases.is_match(file));
+    let (excluded, others) = others.into_iter().partition(|file| tree.is_excluded(Path::new(file)));
     let notes = [
-        (others, "not packed", "list the files that the program reads in `include` under [app] in dhow.toml"),
+        (others, "not packed", "\nhint: list the files that the program reads in `include` under [app] in dhow.toml"),
+        (excluded, "in neither this image nor Docker's", ""),
         (
             databases,
             "databases are not packed",
-            "the program keeps its own in a volume; one in `include` would be read-only",
+            "\nhint: the program keeps its own in a volume; one in `include` would be read-only",
         ),
     ];
     let notes = notes.iter().filter(|(files, ..)| !files.is_empty());
-    let notes = notes.map(|(files, fact, hint)| format!("note: {fact}: {}\nhint: {hint}", named(files)));
+    let notes = notes.map(|(files, fact, hint)| format!("note: {fact}: {}{hint}", named(files)));
     let uncompiled = present.iter().filter(|it| has_ending(it, "po") && !packed.contains(&it.with_extension("mo")));
     notes.chain(uncompiled.map(|file| format!("warning: {} is not compiled to a .mo file", file.display()))).collect()
 }
@@ -129,11 +130,19 @@ mod tests {
     #[test]
     fn modules_data_and_included_files_are_packed() {
         for (files, patterns, packed, says) in [
-            ("a.py secret.py .b.py x/static/a a.md node_modules/a.py v/pyvenv.cfg v/a.py", "", "a.py x/static/a", ""),
-            ("a.sql p/__init__.py p/a.sql p/secret.sql", "", "p/__init__.py p/a.sql", "packed: a.sql, p/secret.sql\n"),
+            (
+                "a.py secret.py .b.py x/static/a a.md node_modules/a.py v/pyvenv.cfg v/a.py",
+                "",
+                "a.py x/static/a",
+                "withheld: secret.py",
+            ),
+            ("a.sql p/__init__.py p/a.sql p/secret.sql", "", "p/__init__.py p/a.sql", "not packed: a.sql\n"),
+            ("p/__init__.py p/secret.sql", "", "p/__init__.py", "withheld: p/secret.sql"),
+            ("a.json local.json", "", "", "not packed: a.json\n"),
+            ("local.json", "", "", "nor Docker's: local.json"),
             ("a.db-wal", "", "", "databases are not packed: a.db-wal"),
             ("a.mo a.po b.po", "", "a.mo", "b.po is not compiled"),
-            ("d/.a d/a d/secret .env", "d/* .env", ".env d/a", ""),
+            ("d/.a d/a d/secret .env", "d/* .env", ".env d/a", "withheld: d/secret"),
             ("a1 d/a2 d/a3", "**/a[12]", "a1 d/a2", "not packed: d/a3"),
             ("link/a link/b.py", "*/a", "link/a", "the link link is not followed"),
             (".a .dhow/selection/busy", ".*", ".a", ""),

@@ -4,8 +4,8 @@ use crate::recipe::Read;
 use regex_lite::Regex;
 use std::path::Path;
 
-/// The files that exclude others from Docker's build context. Only the first that exists applies.
-pub const FILES: [&str; 2] = ["Dockerfile.dockerignore", ".dockerignore"];
+/// The files that exclude others from Docker's build context. Only the first that exists applies. The last is Podman's.
+pub const FILES: [&str; 3] = ["Dockerfile.dockerignore", ".dockerignore", ".containerignore"];
 
 /// The files that a Docker build of a component can copy.
 #[derive(Debug, Default)]
@@ -155,9 +155,11 @@ mod tests {
     }
 
     #[test]
-    fn the_dockerfiles_own_list_replaces_the_general_one() {
-        let context = Context::read(&|file| Some(file.to_owned()), None).unwrap();
-        assert_eq!(FILES.map(|file| context.excludes(Path::new(file))), [true, false]);
+    fn only_the_first_list_applies() {
+        for first in 0..FILES.len() {
+            let context = Context::read(&|file| FILES[first..].contains(&file).then(|| file.to_owned()), None).unwrap();
+            assert_eq!(Vec::from_iter(FILES.into_iter().filter(|it| context.excludes(Path::new(it)))), [FILES[first]]);
+        }
     }
 
     #[test]

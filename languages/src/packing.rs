@@ -22,6 +22,9 @@ pub const BY_SEGMENT: MatchOptions =
 /// The usual place of `include`, for messages.
 pub(crate) const APP_TABLE: &str = "`[app]` in dhow.toml";
 
+/// The advice for a project that lacks the setting `sources`.
+pub(crate) const SET_SOURCES: &str = "set `sources = [\".\"]` under `[build]` in dhow.toml";
+
 /// Further files in a warning are only counted, and its hint names their folders.
 const NAMED_MAX: usize = 10;
 
@@ -117,6 +120,14 @@ impl Packing {
         exact.any(|it| it.matches(file) && it.path.iter().count() == file.iter().count())
     }
 
+    /// Returns the files that count as products because of their place alone, and that `include` does not ask for.
+    pub fn presumed_products(&self, files: &BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
+        let places: Vec<_> = self.packer.products().iter().map(|text| Selector::new(text)).collect();
+        let asked: Vec<_> = self.include.iter().map(|text| Selector::new(text)).collect();
+        let is_in = |selectors: &[Selector], file: &Path| selectors.iter().any(|it| it.matches(file));
+        files.iter().filter(|file| is_in(&places, file) && !is_in(&asked, file)).cloned().collect()
+    }
+
     /// Of the ignored files that were packed, names those that a folder or a wildcard has pulled in.
     pub fn note(&self, ignorer: &str, mut packed: BTreeSet<PathBuf>) -> Option<String> {
         let selectors: Vec<_> = self.include.iter().map(|text| Selector::new(text)).collect();
@@ -167,14 +178,9 @@ impl Packing {
         ))
     }
 
-    /// Names the selected files that a Docker image would lack. A folder without any of `kept` stands for its files.
+    /// Names the selected files that a Docker image would lack.
     pub fn docker_remark(&self, kept: &BTreeSet<PathBuf>, excluded: &BTreeSet<PathBuf>) -> Option<String> {
-        let mixed: BTreeSet<_> = kept.iter().flat_map(|file| file.ancestors()).chain([Path::new("")]).collect();
-        let shorten = |file: &PathBuf| {
-            let folders = file.ancestors().skip(1).take_while(|it| !mixed.contains(it));
-            folders.last().map_or_else(|| file.clone(), |folder| folder.join(""))
-        };
-        let named = named(&excluded.iter().map(shorten).collect());
+        let named = summary(kept, excluded);
         let place = match self.packer {
             Packer::Spin => "`files` in spin.toml".to_owned(),
             Packer::Embedded(Embedding { include_under: Some(place), .. }) => format!("`include` under {place}"),
@@ -184,11 +190,20 @@ impl Packing {
         (!excluded.is_empty()).then(|| match self.sources {
             Some(_) => format!("note: left out, because of .dockerignore or `sources`: {named}\nhint: {hint}"),
             None => format!(
-                "warning: packed, although Docker ignores them: {named}\nhint: to leave them out, set `sources = [\".\"]` \
-                 under `[build]` in dhow.toml, and {hint}"
+                "warning: packed, although Docker ignores them: {named}\nhint: to leave them out, {SET_SOURCES}, and {hint}"
             ),
         })
     }
+}
+
+/// Names files. A folder without any of `others` stands for its files.
+pub fn summary(others: &BTreeSet<PathBuf>, files: &BTreeSet<PathBuf>) -> String {
+    let mixed: BTreeSet<_> = others.iter().flat_map(|file| file.ancestors()).chain([Path::new("")]).collect();
+    let shorten = |file: &PathBuf| {
+        let folders = file.ancestors().skip(1).take_while(|it| !mixed.contains(it));
+        folders.last().map_or_else(|| file.clone(), |folder| folder.join(""))
+    };
+    named(&files.iter().map(shorten).collect())
 }
 
 pub(crate) fn named(files: &BTreeSet<impl AsRef<Path>>) -> String {

@@ -21,8 +21,12 @@ pub trait Tree {
     fn is_link(&self, path: &Path) -> bool;
     /// Whether a file must stay out because Git or Docker ignores it.
     fn is_withheld(&self, file: &Path) -> bool;
-    /// Whether this build has written a file.
-    fn is_new(&self, file: &Path) -> bool;
+    /// Whether Docker's build context lacks a file, even if the project does not obey that.
+    fn is_excluded(&self, file: &Path) -> bool;
+    /// Whether a build has written a file, and nothing else has changed it since.
+    fn is_built(&self, file: &Path) -> bool;
+    /// Whether the project has the setting `sources`.
+    fn has_sources(&self) -> bool;
 }
 
 /// The kind of an entry in a folder.
@@ -38,6 +42,21 @@ pub struct Selection<'a> {
     pub tree: &'a dyn Tree,
     /// Notes and warnings for the user.
     pub messages: Vec<String>,
+    /// The withheld files that the rule would have selected. `dhow build` names them.
+    pub withheld: BTreeSet<PathBuf>,
+}
+
+impl<'a> Selection<'a> {
+    pub fn new(tree: &'a dyn Tree) -> Self {
+        Self { tree, messages: Vec::new(), withheld: BTreeSet::new() }
+    }
+
+    /// Sets the withheld files aside, and returns the others.
+    pub(crate) fn withhold(&mut self, mut files: BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
+        self.withheld.extend(files.iter().filter(|file| self.tree.is_withheld(file)).cloned());
+        files.retain(|file| !self.withheld.contains(file));
+        files
+    }
 }
 
 /// The script in the build directory that prints the list.

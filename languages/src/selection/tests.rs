@@ -1,6 +1,7 @@
 use super::*;
 
-/// Paths, separated by spaces. Names tell the rest: `link` is a link, `secret` is withheld, `.new` is new, and `huge` has 1 GiB.
+/// Paths, separated by spaces. Names tell the rest: `link` is a link, `secret` is withheld, Docker ignores `local`,
+/// a build has written `.new`, and `huge` has 1 GiB. A project with `.0.6` lacks the setting `sources`.
 struct Listed<'a>(&'a str);
 
 impl Tree for Listed<'_> {
@@ -22,15 +23,25 @@ impl Tree for Listed<'_> {
         file.file_stem().is_some_and(|stem| stem == "secret")
     }
 
-    fn is_new(&self, file: &Path) -> bool {
+    fn is_excluded(&self, file: &Path) -> bool {
+        file.file_stem().is_some_and(|stem| stem == "local")
+    }
+
+    fn is_built(&self, file: &Path) -> bool {
         file.iter().any(|name| name == ".new")
+    }
+
+    fn has_sources(&self) -> bool {
+        self.kind(Path::new(".0.6")).is_none()
     }
 }
 
-/// Returns the selected files, and the messages.
+/// Returns the selected files, and the messages with a line for each withheld file.
 pub(crate) fn run(selector: Selector, files: &str, patterns: &str) -> Result<(String, String), String> {
-    let mut selection = Selection { tree: &Listed(files), messages: Vec::new() };
+    let tree = Listed(files);
+    let mut selection = Selection::new(&tree);
     let found = selector(&mut selection, &Vec::from_iter(patterns.split_whitespace().map(str::to_owned)))?;
+    selection.messages.extend(selection.withheld.iter().map(|file| format!("withheld: {}", file.display())));
     Ok((Vec::from_iter(found.iter().map(|file| file.to_string_lossy())).join(" "), selection.messages.join("\n")))
 }
 

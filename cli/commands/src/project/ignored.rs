@@ -4,7 +4,7 @@ use super::{DEPTH_MAX, git, with_gitignore};
 use crate::output;
 use dhow_cli_core::project::ignore::Rules;
 use dhow_languages::docker::Context;
-use dhow_languages::packing::{EXCLUDED, Packer, Packing, WITHHELD};
+use dhow_languages::packing::{EXCLUDED, Packer, Packing, WITHHELD, is_hidden, summary};
 use dhow_languages::recipe::BUILD_DIRECTORY;
 use dhow_languages::templates::File;
 use dhow_languages::tools::Toolchain;
@@ -12,6 +12,7 @@ use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
 
 /// A cache in the build directory, in the format of [`WITHHELD`]: the products that the last build packed. They remain
 /// products until they change, because a tool such as `make` does not write them again.
@@ -27,6 +28,16 @@ pub(super) struct Ignored<'a> {
     git: Division,
     /// Applies only with the setting `sources`.
     docker: Division,
+    /// The files that no build had written when this one began.
+    before: Times,
+    choice: Mutex<Choice>,
+}
+
+/// The last result of a language's selector.
+#[derive(Clone, Default)]
+pub(super) struct Choice {
+    pub(super) packed: BTreeSet<PathBuf>,
+    pub(super) withheld: BTreeSet<PathBuf>,
 }
 
 /// The files, as one tool's rules divide them.
@@ -46,26 +57,51 @@ impl<'a> Ignored<'a> {
             context => context.unwrap_or_default(),
         };
         let files = listing.sources.iter().chain(&listing.ignored).cloned();
+        let before = files.clone().map(|file| (file.clone(), modified_ns(&directory.join(file)))).collect();
         let (excluded, copied): (Vec<_>, Vec<_>) = files.partition(|file| context.excludes(file));
         let in_docker =
             Listing { sources: BTreeSet::from_iter(copied), ignored: excluded, links: listing.links.clone() };
         let docker = Division::new(directory, &packing, in_docker);
         let git = Division::new(directory, &packing, listing);
-        Ok(Self { directory, packing, git, docker })
+        Ok(Self { directory, packing, git, docker, before, choice: Mutex::default() })
     }
 
     pub(super) fn allow_earlier_products(&mut self) {
         let text = std::fs::read(self.directory.join(BUILD_DIRECTORY).join(PRODUCTS)).unwrap_or_default();
         let products: Times = serde_json::from_slice(&text).unwrap_or_default();
-        for division in [&mut self.git, &mut self.docker] {
-            division.withheld.retain(|file, time| products.get(file) != Some(&*time));
+        for times in [&mut self.git.withheld, &mut self.docker.withheld, &mut self.before] {
+            times.retain(|file, time| products.get(file) != Some(&*time));
         }
+    }
+
+    /// Whether this build or an earlier one has written a file.
+    pub(super) fn is_built(&self, file: &Path) -> bool {
+        self.before.get(file) != Some(&modified_ns(&self.directory.join(file)))
+    }
+
+    /// Whether Docker's build context lacks a file.
+    pub(super) fn is_excluded(&self, file: &Path) -> bool {
+        self.docker.ignored.contains(file)
+    }
+
+    /// Keeps the choice of a packer whose image does not tell it.
+    pub(super) fn record(&self, choice: Choice) {
+        if self.packing.packer.embeds() {
+            *self.choice.lock().unwrap_or_else(PoisonError::into_inner) = choice;
+        }
+    }
+
+    fn choice(&self) -> Choice {
+        self.choice.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The record of the selected files that were packed only because a build has written them.
     pub(super) fn products(&self, selected: &[PathBuf]) -> anyhow::Result<Option<File>> {
         let mut products = self.git.products(self, selected);
         products.extend(self.docker.products(self, selected));
+        let packed = self.choice().packed;
+        let presumed = self.packing.presumed_products(&packed);
+        products.extend(packed.into_iter().filter(|it| (presumed.contains(it) || is_hidden(it)) && self.is_built(it)));
         // A compiler does not say which files it has read.
         if self.packing.packer == Packer::Compiler {
             let present = Self::find(self.directory, self.packing.clone())?.docker.ignored;
@@ -98,27 +134,78 @@ impl<'a> Ignored<'a> {
         files.chain(self.docker.withheld.keys()).any(|file| file.starts_with(folder))
     }
 
-    /// Names the ignored files among those that the build has selected, as far as its image tells.
+    /// Names the ignored files among those that the build has selected.
     pub(super) fn report(&self, in_image: &[PathBuf]) {
-        let mut selected: BTreeSet<_> = in_image.iter().cloned().collect();
+        self.remarks(in_image).into_iter().for_each(output::note);
+    }
+
+    fn remarks(&self, in_image: &[PathBuf]) -> Vec<String> {
+        let choice = self.choice();
+        let mut selected: BTreeSet<_> = in_image.iter().chain(&choice.packed).cloned().collect();
         if self.packing.packer.embeds() {
             selected.extend(self.packing.embedded(&self.git.ignored));
-            // Files that are packed need no estimate if the image lists them.
-            if self.packing.sources.is_some() || in_image.is_empty() {
+            // A packer without a selector needs an estimate.
+            if choice.packed.is_empty() {
                 selected.extend(self.packing.embedded(&self.docker.ignored));
             }
         }
         let omitted = &selected & &self.git.unchanged(self.directory);
-        let excluded = &(&selected & &self.docker.unchanged(self.directory)) - &omitted;
+        let in_question = if self.packing.sources.is_some() { &selected | &choice.withheld } else { selected.clone() };
+        let excluded = &(&in_question & &self.docker.unchanged(self.directory)) - &omitted;
         let packed = &(&selected - &self.withheld()) - &excluded;
         let only_in_docker = &self.docker.ignored - &self.git.ignored;
+        let mut stale = self.packing.presumed_products(&(&choice.packed & &self.docker.ignored));
+        stale.retain(|file| !self.is_built(file));
+        let remark = |files: BTreeSet<PathBuf>, fact: &str, hint: &str| {
+            (!files.is_empty()).then(|| format!("{fact}: {}\nhint: {hint}", summary(&(&packed - &files), &files)))
+        };
         let remarks = [
             self.packing.note("Git", &packed & &self.git.ignored),
             self.packing.note("Docker", &packed & &only_in_docker),
             self.packing.warning(&self.git.kept, &omitted),
+            remark(
+                &(&choice.withheld - &omitted) - &excluded,
+                "note: Git ignores further files, which are not packed",
+                "name those that are needed and hold no secrets in `include`",
+            ),
             self.packing.docker_remark(&self.docker.kept, &excluded),
+            remark(
+                stale,
+                "warning: packed as products, although Docker ignores them and no `dhow build` wrote them",
+                "delete them, or name those that are needed in `include`",
+            ),
+            remark(
+                self.copies(&packed),
+                "warning: packed, although the build has copied them from files that Docker ignores",
+                "the build's steps see all files, so keep secrets away from those that they copy",
+            ),
         ];
-        remarks.into_iter().flatten().for_each(output::note);
+        remarks.into_iter().flatten().collect()
+    }
+
+    /// The products that have the name and content of a file that `sources` withholds, and of no other source.
+    fn copies(&self, packed: &BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
+        if self.packing.sources.is_none() || self.docker.withheld.is_empty() {
+            return BTreeSet::new();
+        }
+        let key = |file: &Path| {
+            let found = self.directory.join(file).metadata().ok().filter(|it| it.is_file() && it.len() > 0)?;
+            Some((file.file_name()?.to_owned(), found.len()))
+        };
+        let mut originals = BTreeMap::<_, Vec<_>>::new();
+        for file in self.docker.withheld.keys().chain(&self.docker.kept).filter(|file| !self.is_built(file)) {
+            originals.entry(key(file)).or_default().push(file);
+        }
+        originals.remove(&None);
+        let read = |file: &Path| std::fs::read(self.directory.join(file)).ok();
+        let is_copy = |file: &&PathBuf| {
+            let alike = originals.get(&key(file)).map_or(&[][..], Vec::as_slice);
+            let is_among = |is_withheld: bool| {
+                alike.iter().any(|it| self.docker.withheld.contains_key(*it) == is_withheld && read(it) == read(file))
+            };
+            is_among(true) && !is_among(false)
+        };
+        packed.iter().filter(|file| self.is_built(file)).filter(is_copy).cloned().collect()
     }
 
     fn obeyed(&self) -> impl Iterator<Item = &Division> {

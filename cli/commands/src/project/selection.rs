@@ -1,6 +1,6 @@
 //! Tells a build driver which files to pack. `languages/common/build/select.sh` is the other side.
 
-use super::ignored::{Ignored, resolve};
+use super::ignored::{Choice, Ignored, resolve};
 use dhow_files::{Access, if_found};
 use dhow_languages::recipe::BUILD_DIRECTORY;
 use dhow_languages::selection::{Kind, Selection, Selector, Tree};
@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 /// The time between two checks for a request.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -28,13 +28,12 @@ pub(super) async fn serve(directory: &Path, selector: Selector, ignored: &Ignore
     let folder = directory.join(BUILD_DIRECTORY).join("selection");
     let [ready, asked, busy] = ["ready", "asked", "busy"].map(|name| Marker(folder.join(name)));
     std::fs::create_dir_all(&folder)?;
-    let began = SystemTime::now();
     // Another build of this project removes the markers when it ends, and perhaps a request among them.
     let has_lost_markers = || ![&ready, &asked, &busy].iter().any(|it| it.0.exists()) && folder.exists();
     // The first list is for a driver that cannot ask, because it runs in a copy of the project.
     loop {
-        let disk = Disk { directory, withheld: ignored.withheld(), began };
-        answer(&folder, selector, &disk, &ignored.packing.include)?;
+        let disk = Disk { directory, ignored, withheld: ignored.withheld() };
+        answer(&folder, selector, &disk)?;
         if_found(std::fs::remove_file(&busy.0))?;
         std::fs::write(&ready.0, "")?;
         while std::fs::rename(&asked.0, &busy.0).is_err() && !has_lost_markers() {
@@ -44,12 +43,14 @@ pub(super) async fn serve(directory: &Path, selector: Selector, ignored: &Ignore
 }
 
 /// Writes `messages`, and `files` unless the selection fails.
-fn answer(folder: &Path, selector: Selector, tree: &Disk<'_>, include: &[String]) -> io::Result<()> {
-    let (mut selection, list) = (Selection { tree, messages: Vec::new() }, folder.join("files"));
-    match selector(&mut selection, include) {
+fn answer(folder: &Path, selector: Selector, tree: &Disk<'_>) -> io::Result<()> {
+    let mut selection = Selection::new(tree);
+    let list = folder.join("files");
+    match selector(&mut selection, &tree.ignored.packing.include) {
         Ok(files) => {
             let parts: Vec<_> = files.iter().flat_map(|file| [file.as_os_str().as_encoded_bytes(), b"\0"]).collect();
             dhow_files::write(&list, &parts.concat(), Access::Public)?;
+            tree.ignored.record(Choice { packed: files, withheld: selection.withheld });
         }
         Err(problem) => {
             selection.messages.push(format!("error: {problem}"));
@@ -62,7 +63,7 @@ fn answer(folder: &Path, selector: Selector, tree: &Disk<'_>, include: &[String]
 struct Disk<'a> {
     directory: &'a Path,
     withheld: BTreeSet<PathBuf>,
-    began: SystemTime,
+    ignored: &'a Ignored<'a>,
 }
 
 impl Tree for Disk<'_> {
@@ -89,8 +90,16 @@ impl Tree for Disk<'_> {
         folder.zip(file.file_name()).is_some_and(|(folder, name)| self.withheld.contains(&folder.join(name)))
     }
 
-    fn is_new(&self, file: &Path) -> bool {
-        self.directory.join(file).metadata().and_then(|it| it.modified()).is_ok_and(|time| time >= self.began)
+    fn is_excluded(&self, file: &Path) -> bool {
+        self.ignored.is_excluded(file)
+    }
+
+    fn is_built(&self, file: &Path) -> bool {
+        self.ignored.is_built(file)
+    }
+
+    fn has_sources(&self) -> bool {
+        self.ignored.packing.sources.is_some()
     }
 }
 

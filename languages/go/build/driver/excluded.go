@@ -19,6 +19,7 @@ const namedMax = 10
 
 // hideExcluded hides the sources and embedded files that the project's Docker build would lack. That build must make
 // some of them itself, so these stay: generated code, and the files of a package or `go:embed` pattern without others.
+// They get a warning, because a lone key looks the same.
 func hideExcluded(flags, programs []string) {
 	var excluded struct {
 		IsObeyed bool
@@ -38,6 +39,7 @@ func hideExcluded(flags, programs []string) {
 		return !isListed || listed != must(os.Stat(file)).ModTime().UnixNano()
 	}
 	hidden := map[string]string{}
+	var stay []string
 	command := slices.Concat([]string{"list", "-e", "-deps", "-json=Dir,GoFiles,EmbedPatterns,EmbedFiles"}, flags, programs)
 	for decoder := json.NewDecoder(bytes.NewReader(output(command...))); decoder.More(); {
 		var p struct {
@@ -66,7 +68,11 @@ func hideExcluded(flags, programs []string) {
 			}
 		}
 		for _, name := range slices.Concat(p.GoFiles, p.EmbedFiles) {
-			if file := path.Join(folder, name); !needed[name] && !isKept(file) && !isGenerated(file) {
+			switch file := path.Join(folder, name); {
+			case isKept(file):
+			case needed[name] || isGenerated(file):
+				stay = append(stay, file)
+			default:
 				hidden[file] = filepath.Join(p.Dir, name)
 			}
 		}
@@ -79,6 +85,10 @@ func hideExcluded(flags, programs []string) {
 		}
 	}
 	reportExcluded(names, excluded.IsObeyed)
+	if len(stay) > 0 {
+		fmt.Fprintf(os.Stderr, "warning: compiled in, because the program needs them, but Docker ignores them: %s\n"+
+			"hint: anyone who can pull the image can read them, so keep secrets in a Secret\n", namedFiles(stay))
+	}
 }
 
 // embeds reports whether a pattern matches a file or one of its folders.
@@ -95,12 +105,18 @@ func isGenerated(file string) bool {
 	return err == nil && ast.IsGenerated(syntax)
 }
 
-func reportExcluded(files []string, areHidden bool) {
+func namedFiles(files []string) string {
 	slices.Sort(files)
+	files = slices.Compact(files)
 	named := strings.Join(files[:min(len(files), namedMax)], ", ")
 	if len(files) > namedMax {
 		named += fmt.Sprintf(" and %d more", len(files)-namedMax)
 	}
+	return named
+}
+
+func reportExcluded(files []string, areHidden bool) {
+	named := namedFiles(files)
 	const hint = "name those that are needed in `include` under `[app]` in dhow.toml"
 	switch {
 	case len(files) == 0:

@@ -108,8 +108,11 @@ func TestFilesThatDockerLacks(t *testing.T) {
 		tree{home + "/settings.json": `{"entry": "."}`, ".dhow/excluded.json": string(list)}.writeTo(project)
 		command := exec.Command("go", "run", ".dhow/go/build.go")
 		command.Dir = project
-		if got, err := command.CombinedOutput(); err != nil || !strings.Contains(string(got), row.says) {
-			t.Fatalf("%v:\n%s", row, got)
+		got, err := command.CombinedOutput()
+		for _, text := range []string{row.says, "but Docker ignores them: dist/a, made.go\n"} {
+			if err != nil || !strings.Contains(string(got), text) {
+				t.Fatalf("%v:\n%s", row, got)
+			}
 		}
 		program := must(os.ReadFile(filepath.Join(project, image, "app.wasm")))
 		for _, mark := range strings.Fields("dev made conf key dist") {
