@@ -48,7 +48,7 @@ def of_project() -> list[Pin]:
     if rows:
         return own + _of_lock(rows, file)
     pinned = read(BUILD / "pinned.txt")
-    located = _located(pinned) if pinned != text else []
+    located = located_in(pinned) if pinned != text else []
     return own + _of_requirements(pinned, BESIDE) + located
 
 
@@ -89,7 +89,7 @@ def _of_requirements(text: str, file: str) -> list[Pin]:
     return pins
 
 
-def _located(text: str) -> list[Pin]:
+def located_in(text: str) -> list[Pin]:
     """Returns the requirements that have a URL or a folder instead of a version."""
     pins = []
     for line in text.splitlines():

@@ -42,6 +42,8 @@ class Package:
     hashes: tuple[str, ...] = ()
     wheels: list[File] = field(default_factory=list)
     source: File | None = None
+    # All packages that require it.
+    users: tuple[str, ...] = ()
 
     def folder(self) -> Path | None:
         """Returns the folder of a local package."""
@@ -60,6 +62,7 @@ def resolve(added: list[str]) -> tuple[dict[str, Package], Search]:
     text = re.sub(r"(?m)^(-e|--editable)[\s=]*(?=\w+\+|file:|/|\.\./)", "", text)
     named = sources.of_project()
     declared, locked = _locate(text.splitlines(), pins.of_project(), named)
+    locked = _with_members(declared, locked, named)
     wanted = [*declared, *added]
     if any(package(line).startswith("psycopg") for line in wanted):
         wanted += ["psycopg", "scramp>=1.4,<2"]
@@ -81,11 +84,17 @@ def resolve(added: list[str]) -> tuple[dict[str, Package], Search]:
         say(f"warning: the program gets {PSYCOPG}, not {found['psycopg'].line}")
         locked = [pin for pin in locked if pin.name != "psycopg"]
         found = _compile(search, wanted, locked, [PSYCOPG])
-    _add_files(search, [it for it in found.values() if it.name not in named.indexes])
-    for index in dict.fromkeys(named.indexes.values()):
-        own = [it for it in found.values() if named.indexes.get(it.name) == index]
+    for item in found.values():
+        if folder := item.folder():
+            user = sources.name_in(folder)
+            named.adopt(folder, [it.name for it in found.values() if user in it.users])
+    search = indexes.of_project(named)
+    places = {it.name: _indexes_of(it, found, declared, named) for it in found.values()}
+    _add_files(search, [it for it in found.values() if places[it.name] is None])
+    for listed in dict.fromkeys(it for it in places.values() if it is not None):
+        own = [it for it in found.values() if places[it.name] == listed]
         try:
-            _add_files(indexes.only(index), own)
+            _add_files(indexes.only(listed), own)
         except Failure as error:
             raise Failure(
                 f"searching the index that the project names: {error}"
@@ -99,6 +108,38 @@ def resolve(added: list[str]) -> tuple[dict[str, Package], Search]:
         _apply_lock(item, [pin for pin in locked if pin.name == name])
     _report_unlocked(declared, found)
     return found, search
+
+
+def _indexes_of(
+    item: Package,
+    found: dict[str, Package],
+    declared: list[str],
+    named: sources.Sources,
+) -> tuple[sources.Index, ...] | None:
+    """Returns the only indexes from which a package may come, if the project limits them."""
+    if item.name in named.indexes:
+        return (named.indexes[item.name],)
+    # The project cannot have provided for the packages that the build adds.
+    first = found[_chain(item, found)[-1]]
+    is_added = first.version and first.name not in map(package, declared)
+    return tuple(named.general) if named.is_closed and not is_added else None
+
+
+def _with_members(
+    declared: list[str], locked: list[pins.Pin], named: sources.Sources
+) -> list[pins.Pin]:
+    """The name of the project or of a member means its folder, unless it has another source."""
+    listed = [*pins.located_in("\n".join(declared)), *locked]
+    settled = {pin.name for pin in listed if pin.url} | named.indexes.keys()
+    for name, folder in named.members.items():
+        if name in settled or not re.fullmatch(r"[a-z\d]+(-[a-z\d]+)*", name):
+            continue
+        others = [pin for pin in locked if pin.name != name]
+        is_pinned = others != locked
+        if folder == Path.cwd() and (is_pinned or sources.is_namesake(name, declared)):
+            continue
+        locked = [*others, pins.located(name, folder.as_uri(), "", "")]
+    return locked
 
 
 def _locate(
@@ -156,11 +197,17 @@ def _report_unlocked(declared: list[str], found: dict[str, Package]) -> None:
             )
 
 
-def origin(item: Package, found: dict[str, Package]) -> str:
-    """Names a package, and the requirement that brings it."""
+def _chain(item: Package, found: dict[str, Package]) -> list[str]:
+    """Returns a package's name, and those of the packages through which the project needs it."""
     chain = [item.name]
     while (parent := found[chain[-1]].parent) in found and parent not in chain:
         chain.append(str(parent))
+    return chain
+
+
+def origin(item: Package, found: dict[str, Package]) -> str:
+    """Names a package, and the requirement that brings it."""
+    chain = _chain(item, found)
     named = f"{item.name} {item.version}".strip()
     return f"{named} (required by {', for '.join(chain[1:])})" if chain[1:] else named
 
@@ -222,7 +269,7 @@ def _compile(
             is_constrained=True,
         )
     except Failure as error:
-        files = " and ".join(dict.fromkeys(pin.file for pin in locked))
+        files = " and ".join(dict.fromkeys(pin.file for pin in locked if pin.file))
         hint = f"\nhint: the build keeps the versions in {files}" if files else ""
         raise Failure(
             f"resolving the dependencies for Python {PYTHON}: {error}{hint}"
@@ -242,6 +289,7 @@ def _compile(
         found[name] = Package(
             name, pinned[1] if pinned else "", line, None if is_direct else users[0]
         )
+        found[name].users = tuple(users)
     return found
 
 

@@ -33,6 +33,8 @@ class Index:
     name: str = ""
     # Whether it is a plain list of files, as for `--find-links`.
     is_flat: bool = False
+    # Whether its files only join those of the indexes, as `--find-links` means.
+    is_merged: bool = False
 
 
 @dataclass
@@ -47,6 +49,10 @@ class Sources:
     indexes: dict[str, Index] = field(default_factory=dict)
     # The URLs of a package, each with its marker.
     locations: dict[str, list[tuple[str, str]]] = field(default_factory=dict)
+    # The folders of the project and of its workspace's members, by name.
+    members: dict[str, Path] = field(default_factory=dict)
+    # Whether the project takes nothing from the user's indexes, and only lists of files replace them.
+    is_closed: bool = False
 
     def add(self, name: str, entry: Any, file: Path, known: list[Index]) -> None:
         """Adds a package's entry in a manifest."""
@@ -59,6 +65,19 @@ class Sources:
                 raise Failure(f"{file} lacks the index `{wanted}` of `{name}`")
             if found and not is_pypi(found.url):
                 self.require(name, found)
+
+    def override(self, requirement: str, file: Path) -> None:
+        """Adds the URL of a requirement that applies to all packages, if it has one."""
+        if found := re.match(r"([\w.-]+)[^@;]*@\s*(\S+)(?:\s+;(.*))?", requirement):
+            marker = (found[3] or "").strip()
+            self.add(found[1], {"url": found[2], "marker": marker}, file, [])
+
+    def adopt(self, folder: Path, needed: list[str]) -> None:
+        """Adds the indexes that a local package names for its dependencies, as uv does."""
+        known, entries = _uv_of(Sources(), folder)
+        for name, entry, file in entries:
+            if name in needed and name not in self.indexes and "index" in entry:
+                self.add(name, entry, file, known)
 
     def find(self, url: str, file: Path) -> Index:
         """Returns the index at a URL in a lock file, as the manifest describes it."""
@@ -77,6 +96,10 @@ def of_project() -> Sources:
     manifest = Path("pyproject.toml")
     tools = _table(manifest).get("tool", {})
     _add_uv(found)
+    resolution = tools.get("pdm", {}).get("resolution", {})
+    for name, value in resolution.get("overrides", {}).items():
+        if ":" in value:
+            found.override(f"{name} @ {value}", manifest)
     _add_poetry(found, tools.get("poetry", {}), manifest)
     for row in tools.get("pdm", {}).get("source", []):
         index = _index(row, manifest)
@@ -91,6 +114,16 @@ def of_project() -> Sources:
     found.general = [it for it in found.general if not is_pypi(it.url)]
     if found.default and is_pypi(found.default.url):
         found.default = None
+    if found.default and found.default.is_flat:
+        found.general.append(found.default)
+        found.default = None
+        found.is_closed = True
+    if found.is_closed:
+        text = f"{read(BUILD / 'requirements.txt')}\n{read(BUILD / 'pinned.txt')}"
+        links = re.findall(r"(?m)^(?:-f|--find-links)[\s=]*(.+)", text)
+        found.general += [
+            _index({"url": it, "format": "flat"}, manifest) for it in links
+        ]
     return found
 
 
@@ -136,62 +169,101 @@ def _plain(index: Index) -> str:
 
 
 def _add_uv(found: Sources) -> None:
-    """A member of a workspace inherits its indexes and sources."""
-    root, members = _workspace()
+    known, entries = _uv_of(found, Path())
+    for name, entry, file in entries:
+        if entry.get("workspace") is True:
+            if name not in found.members:
+                raise Failure(f"{file}: `{name}` is not a member of the workspace")
+            entry = entry | {"path": os.path.abspath(found.members[name])}
+        if not {"git", "url", "path", "index"} & entry.keys():
+            raise unknown(name, ", ".join(entry), file)
+        found.add(name, entry, file, known)
+
+
+def _uv_of(
+    found: Sources, project: Path
+) -> tuple[list[Index], list[tuple[str, Any, Path]]]:
+    """Adds a project's settings, and returns its indexes and sources, with those of its workspace."""
+    root, found.members = _workspace(project)
     known: list[Index] = []
     entries: dict[str, tuple[Any, Path]] = {}
-    for folder in dict.fromkeys([Path(), root]):
+    for folder in dict.fromkeys([project, root]):
         file = folder / "pyproject.toml"
         own = _table(file).get("tool", {}).get("uv", {})
         for name, entry in own.get("sources", {}).items():
             entries.setdefault(package(name), (entry, file))
         settings = own | _table(folder / "uv.toml")
-        rows = [
-            *settings.get("index", []),
-            *({"url": url} for url in settings.get("extra-index-url", [])),
-            *({"url": url, "format": "flat"} for url in settings.get("find-links", [])),
-        ]
-        if "index-url" in settings:
-            rows.append({"url": settings["index-url"], "default": True})
-        for row in rows:
-            known.append(_index(row, file))
-            if row.get("default"):
-                found.default = found.default or known[-1]
-            elif not row.get("explicit"):
-                found.general.append(known[-1])
-    for name, (listed, file) in entries.items():
-        for entry in listed if isinstance(listed, list) else [listed]:
-            if "extra" in entry or "group" in entry:
-                continue
-            if entry.get("workspace") is True:
-                if name not in members:
-                    raise Failure(f"{file}: `{name}` is not a member of the workspace")
-                entry = entry | {"path": os.path.abspath(members[name])}
-            if not {"git", "url", "path", "index"} & entry.keys():
-                raise unknown(name, ", ".join(entry), file)
-            found.add(name, entry, file, known)
+        # Only `uv pip` reads this table, and it makes no lock file.
+        if not (root / "uv.lock").exists():
+            known += _add_uv_settings(found, settings.get("pip", {}), file)
+        known += _add_uv_settings(found, settings, file)
+    return known, [
+        (name, entry, file)
+        for name, (listed, file) in entries.items()
+        for entry in (listed if isinstance(listed, list) else [listed])
+        if "extra" not in entry and "group" not in entry
+    ]
 
 
-def _workspace() -> tuple[Path, dict[str, Path]]:
-    """Returns the root of the project's uv workspace, and the folders of its members."""
-    for above in [Path.cwd(), *Path.cwd().parents]:
+def _add_uv_settings(found: Sources, settings: Any, file: Path) -> list[Index]:
+    """Returns the indexes among them."""
+    for key in ("constraint-dependencies", "override-dependencies"):
+        for requirement in settings.get(key, []):
+            if isinstance(requirement, str):
+                found.override(requirement, file)
+    found.is_closed |= bool(settings.get("no-index"))
+    rows = [
+        *settings.get("index", []),
+        *({"url": url} for url in settings.get("extra-index-url", [])),
+        *({"url": url, "type": "find_links"} for url in settings.get("find-links", [])),
+    ]
+    if "index-url" in settings:
+        rows.append({"url": settings["index-url"], "default": True})
+    known = [_index(row, file) for row in rows]
+    for row, index in zip(rows, known, strict=True):
+        if row.get("default"):
+            found.default = found.default or index
+        elif not row.get("explicit"):
+            found.general.append(index)
+    return known
+
+
+def _workspace(project: Path) -> tuple[Path, dict[str, Path]]:
+    """Returns the root of a project's workspace, and the folders of its members."""
+    start = project.resolve()
+    for above in [start, *start.parents]:
         root = Path(os.path.relpath(above))
-        tool = _table(root / "pyproject.toml").get("tool", {}).get("uv", {})
-        if "workspace" not in tool:
+        tools = _table(root / "pyproject.toml").get("tool", {})
+        # Rye and PDM have the same table as uv.
+        tables = (tools.get(it, {}).get("workspace") for it in ("uv", "rye", "pdm"))
+        table = next((it for it in tables if it is not None), None)
+        if table is None:
             continue
         listed, excluded = (
-            {
-                it
-                for pattern in tool["workspace"].get(key, [])
-                for it in _glob(above, pattern)
-            }
+            {it for pattern in table.get(key, []) for it in _glob(above, pattern)}
             for key in ("members", "exclude")
         )
         folders = (listed - excluded) | {above}
-        if Path.cwd() in folders:
+        if start in folders:
             return root, {name_in(folder): folder for folder in sorted(folders)}
         break
-    return Path(), {name_in(Path()): Path()}
+    return project, {name_in(start): start}
+
+
+def is_namesake(name: str, declared: list[str]) -> bool:
+    """Tells whether the project's own name stands for another package in its requirements."""
+    manifest = _table(Path("pyproject.toml"))
+    project = manifest.get("project", {})
+    extras = set(map(package, project.get("optional-dependencies", {})))
+    asked = [
+        {package(it) for it in "".join(re.findall(r"\[(.*?)]", line)[:1]).split(",")}
+        for line in declared
+        if package(line) == name
+    ]
+    if asked:
+        return not any(it & extras for it in asked)
+    # A project with only a requirements.txt is not installed as a package.
+    return "dependencies" not in (project or manifest.get("tool", {}).get("poetry", {}))
 
 
 def _glob(root: Path, pattern: str) -> list[Path]:
@@ -244,8 +316,9 @@ def _index(row: Any, file: Path) -> Index:
     url = _absolute(os.path.expandvars(row["url"]), file)
     folder = folder_of(url)
     has_files = bool(folder and [*folder.glob("*.whl"), *folder.glob("*.tar.gz")])
-    is_flat = row.get("format") == "flat" or row.get("type") == "find_links"
-    return Index(url, row.get("name", ""), is_flat or has_files)
+    is_merged = row.get("type") == "find_links"
+    is_flat = row.get("format") == "flat" or is_merged or has_files
+    return Index(url, row.get("name", ""), is_flat, is_merged)
 
 
 def folder_of(url: str) -> Path | None:

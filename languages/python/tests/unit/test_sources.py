@@ -4,6 +4,7 @@ import contextlib
 import io
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -13,7 +14,7 @@ from unittest import mock
 
 from test_packages import PURE, SOURCES, wheel
 
-from dhow_build import packages, rust, tools
+from dhow_build import packages, resolution, rust, tools
 from dhow_build.system import Failure
 
 NAMES = ("dir", "file", "git", "index")
@@ -232,6 +233,60 @@ class Sources(unittest.TestCase):
             with self.subTest(files):
                 self.new_project()
                 self.assertEqual(self.install(files, requirements), {"index": "own"})
+
+    def resolve(self, manifest, requirements, added=()):
+        """Returns each package's folder, or the index of its file."""
+        Path(".dhow").mkdir(exist_ok=True)
+        Path(".dhow/requirements.txt").write_text(requirements)
+        for name, value in self.values.items():
+            manifest = manifest.replace(name, value)
+        Path("pyproject.toml").write_text(manifest)
+        return {
+            name: os.path.relpath(it.folder())
+            if it.folder()
+            else re.search("public|private|files", repr([it.line, it.wheels]))[0]
+            for name, it in resolution.resolve([*added])[0].items()
+        }
+
+    def test_other_settings_name_sources(self):
+        flat = "tool.uv.index = [{url = '$ROOT/files/file', format = 'flat'%s}]"
+        links = "tool.uv.find-links = ['$ROOT/files/file']\n"
+        closed = [flat % ", default = true", links + "tool.uv.no-index = true"]
+        for manifest, name, place in [
+            *((it, "file", "files") for it in [flat % "", *closed]),
+            (links, "file", "public"),
+            ("tool.uv.pip.index = [{url = '$ROOT/private'}]", "index", "private"),
+            ("tool.uv.override-dependencies = ['file @ $WHEEL']", "file", "files"),
+            ("tool.pdm.resolution.overrides.file = 'file://$WHEEL'", "file", "files"),
+            ("tool.uv.workspace.members = ['lib']", "dir", "lib"),
+            ("tool.rye.workspace.members = ['lib']", "dir", "lib"),
+        ]:
+            with self.subTest(manifest):
+                found = self.resolve(manifest, name, ["pip"])
+                self.assertEqual(found, {name: place, "pip": "public"})
+        for manifest in closed:
+            with self.subTest(manifest), self.assertRaisesRegex(Failure, "names"):
+                self.resolve(manifest, "inner")
+        found = self.resolve("tool.uv.no-index = true", "-f ../files/file\nfile")
+        self.assertEqual(found, {"file": "files"})
+
+    def test_a_local_package_names_its_index(self):
+        url = f"{self.root.as_uri()}/private"
+        more = f"tool.uv.index = [{{name = 'own', url = '{url}', explicit = true}}]\n"
+        more += "tool.uv.sources.index.index = 'own'"
+        local_package("lib", "dir", ["index"], more)
+        found = self.install({}, "./lib")
+        self.assertEqual(found, {"dir": "own", "index": "own"})
+
+    def test_the_projects_name_means_the_project(self):
+        manifest = "project = {name = 'inner', version = '1', dependencies = [], optional-dependencies.a = ['pip']}"
+        for line, expected in [
+            ("inner[a]", {"inner": ".", "pip": "public"}),
+            ("-e .", {"-e .": "."}),
+            ("inner", {"inner": "public"}),
+        ]:
+            with self.subTest(line):
+                self.assertEqual(self.resolve(manifest, line), expected)
 
     def test_a_source_that_cannot_be_used_stops_the_build(self):
         row = "[[package]]\nname = 'dir'\nversion = '1'\n"
