@@ -2,7 +2,7 @@
 
 import fs from "node:fs";
 import path from "node:path";
-import { LOCKS } from "./managers.mjs";
+import { LOCKS, managerOf, unlocked } from "./managers.mjs";
 import { isFile, manifestIn, read } from "./system.mjs";
 
 const PLACE = /^(?:file:|link:|portal:|(?=\.{0,2}\/))(.+)/;
@@ -23,8 +23,9 @@ const HINT =
  */
 export function ownPackages() {
   const members = membersOf(".");
-  const outer = outerWorkspace();
-  const siblings = outer ? membersOf(outer).map(nameIn) : [];
+  const names = members.map(nameIn);
+  const unusable = listedIn(".").filter((it) => !names.includes(nameIn(it)));
+  const isSibling = siblingTest();
   const folders = new Set([".", ...members]);
   /** @type {Set<string>} */
   const archives = new Set();
@@ -46,10 +47,18 @@ export function ownPackages() {
       const place =
         written && path.relative(".", path.resolve(folder, written));
       const isNeeded = name in needed || name in replaced;
+      const isByName = /^(workspace:|[^:]*$)/.test(range) && !written;
+      const member = unusable.find((it) => isByName && nameIn(it) === name);
+      if (member && isNeeded)
+        throw new Error(
+          `the dependency \`${name}\` is in ${member}, which is outside the project or behind a link\nhint: keep the workspace's packages in the project, and list their real folders`,
+        );
       const isOutside =
         place === undefined
           ? (range.startsWith("workspace:") && members.length === 0) ||
-            (siblings.includes(name) && !range.includes(":"))
+            (isByName &&
+              !names.includes(name) &&
+              isSibling(name, range, folder))
           : place.startsWith("..");
       if (isOutside && isNeeded)
         throw new Error(
@@ -66,32 +75,62 @@ export function ownPackages() {
 }
 
 /**
+ * Returns a test for the other members of a workspace around the project. Its own lock file may give them another source.
+ * @returns {(name: string, range: string, folder: string) => boolean}
+ */
+function siblingTest() {
+  const manager = managerOf(manifestIn("."), read);
+  const text = manager.lock && read(manager.lock);
+  const root = rootAbove();
+  const siblings = root ? listedIn(root).map(nameIn) : [];
+  return (name, range, folder) =>
+    siblings.includes(name) &&
+    (!text || unlocked({ [name]: range }, manager, text, folder).length > 0);
+}
+
+/**
  * Returns the root of the workspace of which the project is a member. A project with a lock file stands alone.
  * @returns {string | undefined}
  */
 export function outerWorkspace() {
-  if (LOCKS.some(([, file]) => isFile(file))) return;
+  if (!LOCKS.some(([, file]) => isFile(file))) return rootAbove();
+}
+
+/** @returns {string | undefined} */
+function rootAbove() {
   for (let root = ".."; ; root += "/..") {
-    if (membersOf(root).some((it) => path.relative(it, ".") === ""))
-      return root;
+    try {
+      if (listedIn(root).some((it) => realPath(it) === "")) return root;
+    } catch {
+      // As for npm, an unreadable folder above the project is not its workspace.
+    }
     if (path.resolve(root) === path.resolve(root, "..")) return;
   }
 }
 
 /**
- * Returns the folders of a workspace's packages.
+ * Returns the folders of a workspace's packages that an image can have.
  * @param {string} root
  * @returns {string[]}
  */
 export function membersOf(root) {
-  const patterns = patternsOf(root);
-  if (patterns.length === 0) return [];
-  const expressions = patterns
-    .filter((it) => !it.startsWith("!"))
-    .map(toExpression);
-  return packagesBelow(root).filter((folder) =>
-    expressions.some((it) => it.test(path.relative(root, folder))),
+  return listedIn(root).filter(
+    (it) => !it.startsWith("../") && realPath(it) === it,
   );
+}
+
+/** @type {(folder: string) => string} */
+const realPath = (folder) => path.relative(".", fs.realpathSync(folder));
+
+/** @type {(root: string) => string[]} */
+function listedIn(root) {
+  const folders = patternsOf(root)
+    .filter((it) => !it.startsWith("!"))
+    .flatMap(withoutBraces)
+    .flatMap((it) => matching(root, it.split("/")));
+  return [...new Set(folders)]
+    .filter((it) => it !== root && isFile(`${it}/package.json`))
+    .sort();
 }
 
 /** @type {(folder: string) => string | undefined} */
@@ -111,31 +150,39 @@ function patternsOf(root) {
   return Array.isArray(workspaces) ? workspaces : (workspaces?.packages ?? []);
 }
 
-/**
- * Anything but a plain name or `*` matches all, so that no member is missed.
- * @param {string} pattern
- */
-function toExpression(pattern) {
-  const source = path
-    .normalize(pattern)
-    .replace(/\/$/, "")
-    .replace(
-      /\/?\*\*.*|[^/]*[^\w\s@./*-].*|[.*]/g,
-      (part) => ({ ".": "\\.", "*": "[^/]*" })[part] ?? ".*",
-    );
-  return new RegExp(`^${source}$`);
+/** @type {(pattern: string) => string[]} */
+function withoutBraces(pattern) {
+  const [, before, list, after] = /(.*)\{(.*?)\}(.*)/.exec(pattern) ?? [];
+  if (list === undefined) return [pattern];
+  return list.split(",").flatMap((it) => withoutBraces(before + it + after));
 }
 
-/** @type {(folder: string) => string[]} */
-function packagesBelow(folder) {
-  return fs
+/**
+ * Returns the paths that the parts of a pattern name. A part with rarer syntax matches all, so that no member is missed.
+ * @type {(folder: string, parts: string[]) => string[]}
+ */
+function matching(folder, [part, ...rest]) {
+  if (part === undefined) return [folder];
+  if (!/[*?[(]/.test(part)) return matching(path.join(folder, part), rest);
+  if (!fs.existsSync(`${folder}/`)) return [];
+  const source = /[?[(]/.test(part)
+    ? ".*"
+    : part.replace(/[^\w*]/g, "\\$&").replace(/\*+/g, ".*");
+  const found = fs
     .readdirSync(folder, { withFileTypes: true })
-    .filter(
-      (it) => it.isDirectory() && !/^(\.|node_modules$|dist$)/.test(it.name),
-    )
-    .map((it) => path.join(folder, it.name))
-    .flatMap((it) => [
-      ...(isFile(`${it}/package.json`) ? [it] : []),
-      ...packagesBelow(it),
-    ]);
+    .filter(({ name }) => new RegExp(`^${source}$`).test(name))
+    .filter(({ name }) => name !== "node_modules")
+    .filter(({ name }) => part.startsWith(".") || !name.startsWith("."));
+  if (part !== "**")
+    return found.flatMap((it) => matching(path.join(folder, it.name), rest));
+  // A build may copy a manifest to `dist`, and links may form a circle.
+  const deeper = found
+    .filter((it) => it.name !== "dist" && !it.isFile())
+    .flatMap((it) =>
+      matching(
+        path.join(folder, it.name),
+        it.isDirectory() ? [part, ...rest] : rest,
+      ),
+    );
+  return [...matching(folder, rest), ...deeper];
 }

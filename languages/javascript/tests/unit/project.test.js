@@ -189,11 +189,49 @@ test("a member of a workspace does not take its sibling from the registry", (con
     process.chdir(`${root}/${folder}`);
     assert.deepEqual(ownPackages().folders, ["."]);
   }
+  process.chdir(`${root}/apps/a`);
+  write("package-lock.json", '{"packages": {"": {}}}');
+  assert.throws(ownPackages, /`prices` is outside the project/);
+  const locked = { packages: { "": { dependencies: { prices: "*" } } } };
+  write("package-lock.json", JSON.stringify(locked));
+  assert.deepEqual(ownPackages().folders, ["."]);
   process.chdir(root);
   const list =
     "packages:\n  # all\n- 'apps/{a,b}'\n\n-  libs/*/* # too\nb:\n- other";
   write("pnpm-workspace.yaml", list);
   assert.deepEqual(membersOf("."), ["apps/a", "apps/b", "libs/x/prices"]);
+});
+
+test("a member is found wherever its workspace lists it", (context) => {
+  const root = folderWith(context, {
+    "app/.own/lib/package.json": { name: "lib" },
+    "app/dist/lib/package.json": { name: "lib" },
+    "app/links/README": "",
+    "shared/package.json": { name: "lib" },
+  });
+  const before = process.cwd();
+  context.after(() => process.chdir(before));
+  process.chdir(`${root}/app`);
+  fs.symlinkSync("../dist/lib", "links/lib");
+  const list = (pattern, key = "dependencies") =>
+    write(
+      "package.json",
+      JSON.stringify({ workspaces: [pattern], [key]: { lib: "*" } }),
+    );
+  for (const [pattern, folder] of [
+    [".own/lib/", ".own/lib"],
+    ["./.o*/**", ".own/lib"],
+    ["dist/*", "dist/lib"],
+  ]) {
+    list(pattern);
+    assert.deepEqual(ownPackages().folders, [".", folder]);
+  }
+  for (const pattern of ["../shared", "../*", "links/*", "**"]) {
+    list(pattern);
+    assert.throws(ownPackages, /outside the project or behind a link/);
+    list(pattern, "devDependencies");
+    assert.deepEqual(ownPackages().folders, ["."]);
+  }
 });
 
 test("a needed addon is named with the package that brings it", (context) => {
