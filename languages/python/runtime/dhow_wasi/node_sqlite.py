@@ -41,6 +41,8 @@ OFFSETS = """SELECT unixepoch(?1, 'unixepoch', 'localtime') - ?1,
 # The parts of the schema that may compute a local time for other statements.
 SCHEMA = """SELECT type, tbl_name, sql FROM sqlite_schema WHERE sql NOTNULL AND EXISTS (
     SELECT * FROM sqlite_schema WHERE sql LIKE '%''localtime''%' OR sql LIKE '%''utc''%')"""
+# The words of the statements that read the schema or lock the file in any case.
+LOCKING = {"alter", "create", "drop", "exclusive", "from", "into", "update"}
 QUERIES = ("SELECT", "VALUES", "WITH")
 LEGACY = -1
 WHY = "this database has full-text search or R-trees, and so uses the node's SQLite"
@@ -68,6 +70,7 @@ class Connection(_Base):  # type: ignore[misc]
         options.update(zip(OPTIONS, args, strict=False))
         self._detect_types: int = options.get("detect_types", 0)
         self._in_python: set[str] = set()
+        self._is_node_zone: dict[object, bool] = {}
         own = sqlite3.Cursor(self)
         own.execute("PRAGMA query_only = ON")
         self._path: str = own.execute("PRAGMA database_list").fetchall()[0][2]
@@ -177,25 +180,41 @@ class Connection(_Base):  # type: ignore[misc]
         given = (values[at] for at in statement.modifiers if 0 <= at < len(values))
         modifiers = {f"'{it.lower()}'" for it in given if isinstance(it, str)}
         zoned = (statement.called | modifiers) & LOCAL_TIME
-        if statement.verb in (*CHANGES, *QUERIES):
+        if self._has_same_zone():
+            zoned.clear()
+        elif statement.words & LOCKING:
             changed, mentioned = self._zoned_names()
             is_change = any(verb.lower() in statement.words for verb in CHANGES)
-            if statement.words & (changed if is_change else mentioned):
+            names = changed if is_change else mentioned
+            if statement.verb in (*CHANGES, *QUERIES) and statement.words & names:
                 zoned.add("'localtime'")
-        if zoned and self._has_same_zone():
-            zoned.clear()
         return zoned | (statement.called & self._in_python)
 
     def _has_same_zone(self) -> bool:
-        now = int(time.time())
-        times = [now, now + SEASON_SECONDS]
-        offsets = map(_decode, self._run(OFFSETS, times).rows[0])
-        return [*offsets] == [time.localtime(it).tm_gmtoff for it in times]
+        zone = time.timezone, time.altzone, time.tzname
+        if zone not in self._is_node_zone:
+            now = int(time.time())
+            times = [now, now + SEASON_SECONDS]
+            ours = [time.localtime(it).tm_gmtoff for it in times]
+            offsets = map(_decode, self._run(OFFSETS, times).rows[0])
+            self._is_node_zone[zone] = [*offsets] == ours
+        return self._is_node_zone[zone]
+
+    def _read_schema(self) -> list[Any]:
+        """Leaves no lock. A transaction would keep one, and could then not wait to write."""
+        if not self.in_transaction:
+            return [[*map(_decode, row)] for row in self._run(SCHEMA).rows]
+        factory: Any = self.text_factory
+        self.text_factory: Any = str
+        try:
+            return sqlite3.Cursor(self).execute(SCHEMA).fetchall()
+        finally:
+            self.text_factory = factory
 
     def _zoned_names(self) -> tuple[set[str], set[str]]:
         """Follows default values, triggers and views. It reads the schema only once."""
         if self._zoned is None:
-            rows = [[*map(_decode, row)] for row in self._run(SCHEMA).rows]
+            rows = self._read_schema()
             parts = [(kind, name.lower(), analyze(sql)) for kind, name, sql in rows]
             names: set[str] = set()
             while more := {

@@ -2,13 +2,15 @@
 """The little that the drivers for the node's SQLite need to know about a statement."""
 
 import functools
+import math
 import re
 from dataclasses import dataclass, field
 
 COMMENT = r"--[^\n]*|/\*.*?(?:\*/|\Z)"
 # Comments, then quoted text, parameters and words.
 TOKEN = re.compile(
-    rf"""{COMMENT}|('[^']*'|"[^"]*"|`[^`]*`|\[[^]]*]|\?\d*|[:@$]?\w+|\S)""", re.DOTALL
+    rf"""{COMMENT}|('[^']*'|"[^"]*"|`[^`]*`|\[[^]]*]|\?\d*|[:@$]?\w[\w$]*|\S)""",
+    re.DOTALL,
 )
 # The statements before which `sqlite3` begins a transaction.
 CHANGES = {"INSERT", "UPDATE", "DELETE", "REPLACE"}
@@ -35,7 +37,7 @@ class Statement:
     # The text of each parameter by its index, such as `?` or `:name`.
     parameters: dict[int, str] = field(default_factory=dict)
     parameter_count: int = 0
-    # The indices of the parameters that are arguments of date functions.
+    # The indices of the parameters that are modifiers of date functions.
     modifiers: set[int] = field(default_factory=set)
 
 
@@ -45,14 +47,15 @@ def analyze(sql: str) -> Statement:
     words = ["", *(token.lower().strip('"`[]') for token in tokens), ""]
     found = Statement(words[1].upper(), set(words))
     indices: dict[str, int] = {}
-    # The word before each open parenthesis.
-    functions: list[str] = []
+    # For each open parenthesis, the arguments that remain before a date's modifiers.
+    remaining: list[float] = [math.inf]
     for token, before, word, after in zip(tokens, words, words[1:], words[2:]):
-        is_modifier = bool(functions) and functions[-1] in DATE_FUNCTIONS
         if token == "(":
-            functions.append(before)
-        elif token == ")":
-            del functions[-1:]
+            remaining.append(DATE_FUNCTIONS.get(before, math.inf))
+        elif token == ")" and len(remaining) > 1:
+            remaining.pop()
+        elif token == ",":
+            remaining[-1] -= 1
         elif token[0] in "?:@$":
             index = indices.get(token, found.parameter_count)
             if token[0] != "?":
@@ -61,14 +64,13 @@ def analyze(sql: str) -> Statement:
                 index = int(token[1:]) - 1
             found.parameters.setdefault(index, token)
             found.parameter_count = max(found.parameter_count, index + 1)
-            if is_modifier:
+            if remaining[-1] <= 0:
                 found.modifiers.add(index)
         elif (
             after == "("
             or before == "collate"
             or word in OPERATORS
-            or word in LOCAL_TIME
-            and not DATE_FUNCTIONS.keys().isdisjoint(functions)
+            or (word in LOCAL_TIME and min(remaining) <= 0)
         ):
             found.called.add(word)
     return found

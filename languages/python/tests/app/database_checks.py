@@ -96,6 +96,7 @@ def check_zone(path: str) -> dict[str, bool]:
     """No node is in this zone."""
     local = "time(0, 'unixepoch', 'localtime')"
     with closing(sqlite3.Connection(path)) as connection:
+        connection.execute("CREATE TABLE plain AS SELECT 1 AS a")
         connection.execute(f"CREATE VIEW v AS SELECT {local}")
         connection.execute(f"CREATE TABLE log (a DEFAULT ({local}))")
     with mock.patch.dict(os.environ, TZ="XXX-1:07"):
@@ -106,8 +107,33 @@ def check_zone(path: str) -> dict[str, bool]:
             with suppress(sqlite3.NotSupportedError):
                 connection.execute("INSERT INTO log DEFAULT VALUES")
             times += connection.execute("SELECT a FROM log").fetchall()
+        with closing(sqlite3.connect(path, autocommit=False)) as connection:
+            connection.text_factory = bytes
+            with suppress(sqlite3.NotSupportedError):
+                found = connection.execute("SELECT * FROM v").fetchone()
+                times.append((found[0].decode(),))
+        checks = {"writers in another zone": is_locking_native(path)}
     time.tzset()
-    return {"local time beside an R-tree": set(times) == {("01:07:00",)}}
+    return checks | {
+        "local time beside an R-tree": set(times) == {("01:07:00",)},
+        "writers beside an R-tree": is_locking_native(path),
+    }
+
+
+def is_locking_native(path: str) -> bool:
+    """A new connection holds no lock before its first change succeeds."""
+    change = "UPDATE plain SET a = 2"
+    with closing(sqlite3.connect(path, timeout=0)) as first:
+        first.execute("BEGIN EXCLUSIVE")
+        first.execute(change)
+        with closing(sqlite3.connect(path, timeout=0, autocommit=False)) as second:
+            first.commit()
+            first.execute(change)
+            second.execute("SELECT 1")
+            with suppress(sqlite3.OperationalError):
+                second.execute(change)
+            first.commit()
+            return second.execute(change).rowcount == 1
 
 
 def check_functions(path: str) -> dict[str, bool]:
