@@ -1,21 +1,24 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """The modules `pwd` and `grp`, and the identifiers in `os`.
 
-WASI has no users, and reports 0 as the owner of each file. So the program is the first
-process of a container whose user is root, and which has no capabilities.
+WASI has no users. The program is the first process of a container, and its user owns every
+file. That user is not root, whom libraries refuse, or try to give up.
 """
 
 import errno
+import functools
 import operator
 import os
+import posix
 import sys
 from collections.abc import Callable
 from types import ModuleType
 from typing import Any, NamedTuple
 
-from . import fallbacks
-
 HOME = "/"
+# The ID of the user and of the group.
+OWN_ID = 1
+NAMES = {0: "root", OWN_ID: "daemon"}
 
 
 class User(NamedTuple):
@@ -36,24 +39,45 @@ class Group(NamedTuple):
 
 
 def install() -> None:
-    users = [User("root", "x", 0, 0, "root", HOME, "/sbin/nologin")]
+    users = [User(it, "x", n, n, it, HOME, "/sbin/nologin") for n, it in NAMES.items()]
     pwd = sys.modules["pwd"] = ModuleType("pwd")
     vars(pwd).update(getpwnam=_lookup(users, 0), getpwuid=_lookup(users, 2))
     vars(pwd).update(getpwall=users.copy, struct_passwd=User)
-    groups = [Group("root", "x", 0, [])]
+    groups = [Group(name, "x", number, []) for number, name in NAMES.items()]
     grp = sys.modules["grp"] = ModuleType("grp")
     vars(grp).update(getgrnam=_lookup(groups, 0), getgrgid=_lookup(groups, 2))
     vars(grp).update(getgrall=groups.copy, struct_group=Group)
-    numbers = ("getegid", "geteuid", "getgid", "getppid", "getuid")
-    fallbacks.offer(os, dict.fromkeys(numbers, lambda: 0))
-    fallbacks.offer(os, {"getgroups": lambda: [0]})
-    fallbacks.offer(os, {"chown": _chown, "fchown": _chown, "lchown": _lchown})
-    vars(os)["getpid"] = staticmethod(lambda: 1)
+    functions: dict[str, Callable[..., object]] = {
+        **dict.fromkeys(("getegid", "geteuid", "getgid", "getuid"), lambda: OWN_ID),
+        "getgroups": lambda: [OWN_ID],
+        "getpid": lambda: 1,
+        "getppid": lambda: 0,
+        "chown": _chown,
+        "fchown": _chown,
+        "lchown": _lchown,
+    }
+    vars(os)["__all__"] += [name for name in functions if name not in vars(os)]
+    for name, function in functions.items():
+        vars(os)[name] = vars(posix)[name] = staticmethod(function)
+    for capable in (os.supports_dir_fd, os.supports_fd, os.supports_follow_symlinks):
+        capable.add(os.chown)
     resume()
 
 
 def resume() -> None:
     os.environ.setdefault("HOME", HOME)
+
+
+def owning(stat: Callable[..., os.stat_result]) -> Callable[..., os.stat_result]:
+    """Wraps a function like `os.stat`, for which WASI reports the owner 0."""
+
+    @functools.wraps(stat)
+    def owned(*args: Any, **options: Any) -> os.stat_result:
+        parts: Any = stat(*args, **options).__reduce__()[1]
+        fields, named = parts
+        return os.stat_result((*fields[:4], OWN_ID, OWN_ID, *fields[6:]), named)
+
+    return owned
 
 
 def _lookup(entries: list[Any], field: int) -> Callable[[object], Any]:
@@ -62,7 +86,7 @@ def _lookup(entries: list[Any], field: int) -> Callable[[object], Any]:
 
 def _chown(path: Any, uid: int, gid: int, **options: Any) -> None:
     os.stat(path, **options)
-    if not {operator.index(uid), operator.index(gid)} <= {-1, 0}:
+    if not {operator.index(uid), operator.index(gid)} <= {-1, OWN_ID}:
         raise OSError(errno.EPERM, os.strerror(errno.EPERM), path)
 
 

@@ -1,8 +1,8 @@
 # Part of Dhow's adapter: `dhow refresh` replaces this file.
 """Keeps a name from code that is prepared for its absence.
 
-Such code has a fallback, which works better than a function that fails or a root without
-privileges. Code that just uses the name finds it.
+Such code has a fallback, which works better than a function that fails. Code that just
+uses the name finds it.
 """
 
 import dis
@@ -68,7 +68,8 @@ def _catches(frame: FrameType, errors: set[str]) -> bool:
         if first != "PUSH_EXC_INFO":
             continue
         if second == "POP_TOP":
-            return True
+            # A bare `except` around a call also catches its error, and is no fallback.
+            return "ImportError" in errors
         if errors.isdisjoint(code.co_names):
             continue
         if second == "WITH_EXCEPT_START":

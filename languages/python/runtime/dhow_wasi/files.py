@@ -20,6 +20,7 @@ from collections.abc import Callable, Iterator
 from types import SimpleNamespace
 from typing import Any, Self, cast
 
+from .accounts import OWN_ID, owning
 from .builtin_types import replace_methods
 
 ADAPTER = os.path.dirname(os.path.dirname(__file__))
@@ -214,8 +215,8 @@ def install(roots: list[str]) -> None:
         for overlay in (
             _Overlay(open, _open),
             _Overlay(os.open, _open_descriptor),
-            _Overlay(_stat_target, _stat, os.stat),
-            _Overlay(os.lstat, _stat),
+            _Overlay(owning(_stat_target), _stat, os.stat),
+            _Overlay(owning(os.lstat), _stat, os.lstat),
             _Overlay(os.listdir, _listdir),
             _Overlay(os.scandir, _Entries),
             _Overlay(os.mkdir, _mkdir),
@@ -226,13 +227,16 @@ def install(roots: list[str]) -> None:
     for name, paths in CHANGES.items():
         real = getattr(os, name)
         overlays[id(real)] = staticmethod(functools.wraps(real)(_changing(real, paths)))
+    overlays[id(os.fstat)] = staticmethod(owning(os.fstat))
     for kind in ("dir_fd", "effective_ids", "fd", "follow_symlinks"):
         capable = getattr(os, f"supports_{kind}")
         capable |= {overlays[id(it)] for it in capable if id(it) in overlays}
     vars(os).update(chdir=_chdir, fchmod=_fchmod, umask=_umask)
     vars(os)["chmod"] = staticmethod(_chmod)
+    os.supports_dir_fd.add(os.chmod)
+    os.supports_fd.add(os.chmod)
     vars(io)["FileIO"] = FileIO
-    replace_methods(os.DirEntry, {"stat": _stat_entry})
+    replace_methods(os.DirEntry, {"stat": owning(_stat_entry)})
     for names in map(vars, sys.modules.values()):
         names.update(
             {k: overlays[id(v)] for k, v in names.items() if id(v) in overlays}
@@ -457,7 +461,7 @@ def _stat(path: str, **_: object) -> os.stat_result:
     if path in _files:
         mode, size = stat.S_IFREG | 0o444, _files[path][0]
     times = (BUILT_AT,) * 3 + (float(BUILT_AT),) * 3 + (BUILT_AT * 10**9,) * 3
-    return os.stat_result((mode, abs(hash(path)), 0, 1, 0, 0, size, *times))
+    return os.stat_result((mode, abs(hash(path)), 0, 1, OWN_ID, OWN_ID, size, *times))
 
 
 def _listdir(path: str) -> list[str]:

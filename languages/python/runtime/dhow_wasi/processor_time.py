@@ -13,8 +13,9 @@ _busy_since_ns: int | None = None
 
 def install() -> None:
     # The C library counts the time since the build's start.
-    vars(time)["process_time_ns"] = staticmethod(_read_ns)
-    vars(time)["process_time"] = staticmethod(lambda: _read_ns() / 1e9)
+    for name in ("process_time", "thread_time"):
+        vars(time)[f"{name}_ns"] = staticmethod(_read_ns)
+        vars(time)[name] = staticmethod(lambda: _read_ns() / 1e9)
     vars(os)["times"] = lambda: os.times_result(
         (time.process_time(), 0.0, 0.0, 0.0, time.monotonic())
     )

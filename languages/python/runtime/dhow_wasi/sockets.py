@@ -12,9 +12,10 @@ import os
 import select
 import selectors
 import socket
+import struct
 import time
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Callable, Iterable
+from typing import Any, TypeVar
 
 from . import processor_time, waiting
 from .connection import OPTIONS, Connection, os_error, wait, wait_until
@@ -22,11 +23,14 @@ from .connection import OPTIONS, Connection, os_error, wait, wait_until
 # How often `select` looks at the C library's descriptors while it waits for connections.
 MIXED_POLL_SECONDS = 0.01
 PEEK = getattr(socket, "MSG_PEEK", 0)
-# The C library accepts these, but a `Connection` knows only `settimeout`.
-TIMEOUTS = [(socket.SOL_SOCKET, it) for it in (socket.SO_RCVTIMEO, socket.SO_SNDTIMEO)]
+RECEIVING = socket.SOL_SOCKET, socket.SO_RCVTIMEO
+SENDING = socket.SOL_SOCKET, socket.SO_SNDTIMEO
+# The layouts of those options by size. Programs pack two `long`s, which have 32 bits here.
+TIMEVALS = {8: "ii", 16: "qq"}
 
 # By descriptor. This also keeps the collector from freeing resources in the wrong order.
 connections: dict[int, Connection] = {}
+_T = TypeVar("_T")
 _select = select.select
 _resolve = socket.getaddrinfo
 
@@ -56,9 +60,12 @@ def _getaddrinfo(
     if host is None and flags & socket.AI_PASSIVE:
         host = "::" if family == socket.AF_INET6 else "0.0.0.0"
     if host and flags & socket.AI_NUMERICHOST:
+        host = os.fsdecode(host)
         try:
-            ipaddress.ip_address(os.fsdecode(host))
-        except ValueError:
+            host = str(
+                ipaddress.ip_address(host if ":" in host else socket.inet_aton(host))
+            )
+        except (OSError, ValueError):
             raise socket.gaierror(socket.EAI_NONAME, "Name does not resolve") from None
     found = _resolve(host, port, family, type, proto, flags)
     if type != socket.SOCK_DGRAM and proto != socket.IPPROTO_UDP:
@@ -74,6 +81,8 @@ class Socket(socket.socket):
     ) -> None:
         super().__init__(family, type, proto, fileno)
         self._options: dict[tuple[int, int], int] = {}
+        # The seconds of RECEIVING and SENDING, or 0 for no limit.
+        self._limits: dict[tuple[int, int], float] = {}
         if fileno is None:
             # An earlier socket with this descriptor may have been closed by `os.close`.
             self._disconnect()
@@ -96,7 +105,9 @@ class Socket(socket.socket):
         if self.gettimeout() == 0:
             raise os_error(errno.EINPROGRESS)
         try:
-            wait_until(connection.is_settled, connection.on_writable, self.gettimeout())
+            self._timed(
+                SENDING, wait_until, connection.is_settled, connection.on_writable
+            )
             connection.check()
         except OSError:
             self._disconnect()
@@ -134,7 +145,7 @@ class Socket(socket.socket):
             self._wait_for_input()
         if not (connection := self._connection(flags & ~PEEK)):
             return bytes(processor_time.idle(super().recv, size, flags))
-        data = connection.peek(size, self.gettimeout()) if size else b""
+        data = self._timed(RECEIVING, connection.peek, size) if size else b""
         if not flags:
             del connection.received[: len(data)]
         return data
@@ -147,14 +158,24 @@ class Socket(socket.socket):
 
     def send(self, data: Any, flags: int = 0) -> int:
         if connection := self._connection(flags):
-            return connection.write(memoryview(data).cast("B"), self.gettimeout())
+            return self._timed(SENDING, connection.write, memoryview(data).cast("B"))
         try:
-            return super().send(data, flags)
+            return self._timed(SENDING, self._send_within, data, flags)
         except OSError as error:
             # This is the C library's error for a stream that the peer has closed.
             if error.errno == errno.EIO and self.type == socket.SOCK_STREAM:
                 raise os_error(errno.EPIPE) from None
             raise
+
+    def _send_within(self, data: Any, flags: int, timeout: float | None) -> int:
+        """The C library ignores SO_SNDTIMEO."""
+        if timeout == self.gettimeout():
+            return super().send(data, flags)
+        self.settimeout(timeout)
+        try:
+            return super().send(data, flags)
+        finally:
+            self.settimeout(None)
 
     def sendall(self, data: Any, flags: int = 0) -> None:
         view = memoryview(data).cast("B")
@@ -193,17 +214,39 @@ class Socket(socket.socket):
         return super().getsockopt(*args)
 
     def setsockopt(self, level: int, name: int, /, *value: Any) -> None:
-        if (level, name) in TIMEOUTS and self.type == socket.SOCK_STREAM:
-            raise OSError(errno.ENOPROTOOPT, "Protocol not available: use `settimeout`")
+        if (level, name) in (RECEIVING, SENDING):
+            return self._set_limit((level, name), value[0])
         super().setsockopt(level, name, *value)
         if (level, name) in OPTIONS:
             self._options[level, name] = super().getsockopt(level, name)
             if connection := self._connection():
                 connection.set_options(self._options)
 
-    def _wait_for_input(self) -> None:
+    def _set_limit(self, option: tuple[int, int], value: Any) -> None:
+        if isinstance(value, int | None) or len(value) not in TIMEVALS:
+            raise os_error(errno.EINVAL)
+        seconds, microseconds = struct.unpack(TIMEVALS[len(value)], value)
+        super().setsockopt(*option, struct.pack("qq", seconds, microseconds))
+        self._limits[option] = seconds + microseconds / 1e6
+
+    def _timed(
+        self, option: tuple[int, int], call: Callable[..., _T], *args: Any
+    ) -> _T:
+        """Adds the timeout to the arguments. The option applies only to a blocking socket."""
         timeout = self.gettimeout()
-        may_block = timeout != 0 and waiting.is_needed() and self.fileno() >= 0
+        if timeout is not None or not self._limits.get(option):
+            return call(*args, timeout)
+        try:
+            return call(*args, self._limits[option])
+        except TimeoutError as error:
+            raise os_error(error.errno or errno.EAGAIN) from None
+
+    def _wait_for_input(self) -> None:
+        if waiting.is_needed() or self._limits:
+            self._timed(RECEIVING, self._wait_until_readable)
+
+    def _wait_until_readable(self, timeout: float | None) -> None:
+        may_block = timeout != 0 and self.fileno() >= 0
         if may_block and not waiting.wait([self], (), timeout)[0]:
             raise TimeoutError("timed out")
 

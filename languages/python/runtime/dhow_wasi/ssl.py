@@ -173,6 +173,7 @@ class SSLContext:
         secure.settimeout(sock.gettimeout())
         secure.context, secure.server_hostname = self, server_hostname
         secure._options = sock._options
+        secure._limits = sock._limits
         secure.suppress_ragged_eofs = suppress_ragged_eofs
         connection = sockets.connections.pop(sock.fileno(), None)
         sock.close()

@@ -127,10 +127,10 @@ async def _shake_hands(
 
 def _mark(transport: Any, context: ssl.SSLContext, name: str | None) -> None:
     description = ssl.SSLObject(context, name)
-    refused = {"cipher": description.cipher, "peercert": description.getpeercert}
     extra = transport._extra
     extra.update(sslcontext=context, ssl_object=description)
+    # A missing certificate could make a program skip its own check of the server.
     transport.get_extra_info = lambda name, default=None: (
-        refused[name]() if name in refused else extra.get(name, default)
+        description.getpeercert() if name == "peercert" else extra.get(name, default)
     )
     transport.can_write_eof = lambda: False

@@ -8,6 +8,7 @@ import pwd
 import shutil
 import socket
 import sqlite3
+import struct
 import sys
 import tempfile
 import time
@@ -86,6 +87,10 @@ def check_addresses() -> dict[str, bool]:
     return {
         "address of a server": found[0][4] == ("0.0.0.0", 1),
         "UDP": found[0][1:3] == (socket.SOCK_DGRAM, socket.IPPROTO_UDP),
+        "short address": (
+            socket.getaddrinfo("127.1", 1, flags=socket.AI_NUMERICHOST)[0][4][0]
+            == "127.0.0.1"
+        ),
         "numeric host": fails(
             lambda: socket.getaddrinfo("localhost", 1, flags=socket.AI_NUMERICHOST)
         ),
@@ -101,16 +106,29 @@ def check_options(host: str | None, port: int | None) -> dict[str, bool]:
         client.setsockopt(*after, 77)
         found = client.getsockopt(*before), client.getsockopt(*after)
         is_misuse_refused = fails(client.listen) and fails(lambda: client.shutdown(77))
-    return {"socket options": found == (1, 77), "misused socket": is_misuse_refused}
+        # The server waits for a handshake, and so sends nothing.
+        client.setsockopt(
+            socket.SOL_SOCKET, socket.SO_RCVTIMEO, struct.pack("ll", 0, 9000)
+        )
+        has_expired = fails(lambda: client.recv(1), BlockingIOError)
+    return {
+        "socket options": found == (1, 77),
+        "misused socket": is_misuse_refused,
+        "SO_RCVTIMEO": has_expired,
+    }
 
 
 def check_process() -> dict[str, bool]:
     with tempfile.NamedTemporaryFile() as file:
-        is_owner = os.stat(file.name).st_uid == os.getuid()
+        found = [os.stat(file.name), os.lstat(file.name), os.fstat(file.fileno())]
+        is_owner = {it.st_uid for it in found} == {os.getuid()}
+        os.chown(file.name, os.getuid(), os.getgid())
     start = time.monotonic() - time.process_time()
     time.sleep(0.05)
     return {
         "owner": is_owner,
+        "real attributes": {"chown", "geteuid", "getppid"}
+        <= {*dir(os)} & {*os.__all__},
         "mode of a missing file": fails(lambda: os.chmod(file.name, 0o600)),
         "sleep is no processor time": (
             sys.platform != "wasi"
@@ -152,7 +170,12 @@ def check_fallbacks() -> dict[str, bool]:
     load = None
     with suppress(AttributeError):
         load = os.getloadavg
+    try:
+        fork = os.fork
+    except:  # noqa: E722
+        fork = None
     return {
+        "bare except": fork is not None,
         "optional modules": all(missing),
         "required module": is_refused,
         "optional functions": not (load or hasattr(os, "statvfs")),
@@ -181,18 +204,18 @@ def check_stand_ins() -> dict[str, bool]:
         lambda: ctypes.CDLL("libc.so.6"),
         multiprocessing.Lock,
         os.fork,
-        lambda: os.chown("/tmp", 1, 1),
+        lambda: os.chown("/tmp", 0, 0),
     ]
     return {
         "modules": all(map(importlib.import_module, MODULES)),
         "calls": all(map(fails, calls)),
-        "user": getpass.getuser() == pwd.getpwuid(os.getuid()).pw_name,
+        "user": getpass.getuser() == pwd.getpwuid(os.getuid()).pw_name != "root",
     }
 
 
-def fails(call: Callable[[], object]) -> bool:
+def fails(call: Callable[[], object], error: type[OSError] = OSError) -> bool:
     try:
         call()
-    except OSError:
+    except error:
         return True
     return False
