@@ -23,8 +23,13 @@ impl Context {
         Ok(Self { ignored, copied: sources.map(Patterns::of_sources).transpose()? })
     }
 
+    /// Whether the ignore file keeps a file from every stage.
+    pub fn ignores(&self, path: &Path) -> bool {
+        self.ignored.matches(path)
+    }
+
     pub fn excludes(&self, path: &Path) -> bool {
-        self.ignored.matches(path) || self.copied.as_ref().is_some_and(|copied| !copied.matches(path))
+        self.ignores(path) || self.copied.as_ref().is_some_and(|copied| !copied.matches(path))
     }
 }
 

@@ -17,8 +17,8 @@
 #[macro_use]
 mod macros;
 
-mod language;
 pub mod docker;
+mod language;
 pub mod libraries;
 pub mod packing;
 pub mod recipe;

@@ -28,6 +28,7 @@ pub(super) struct Ignored<'a> {
     git: Division,
     /// Applies only with the setting `sources`.
     docker: Division,
+    context: Context,
     /// The files that no build had written when this one began.
     before: Times,
     choice: Mutex<Choice>,
@@ -63,7 +64,7 @@ impl<'a> Ignored<'a> {
             Listing { sources: BTreeSet::from_iter(copied), ignored: excluded, links: listing.links.clone() };
         let docker = Division::new(directory, &packing, in_docker);
         let git = Division::new(directory, &packing, listing);
-        Ok(Self { directory, packing, git, docker, before, choice: Mutex::default() })
+        Ok(Self { directory, packing, git, docker, context, before, choice: Mutex::default() })
     }
 
     pub(super) fn allow_earlier_products(&mut self) {
@@ -183,7 +184,7 @@ impl<'a> Ignored<'a> {
         remarks.into_iter().flatten().collect()
     }
 
-    /// The products that have the name and content of a file that `sources` withholds, and of no other source.
+    /// The products that have the name and content of a file that Docker ignores, and of no other source.
     fn copies(&self, packed: &BTreeSet<PathBuf>) -> BTreeSet<PathBuf> {
         if self.packing.sources.is_none() || self.docker.withheld.is_empty() {
             return BTreeSet::new();
@@ -200,9 +201,9 @@ impl<'a> Ignored<'a> {
         let read = |file: &Path| std::fs::read(self.directory.join(file)).ok();
         let is_copy = |file: &&PathBuf| {
             let alike = originals.get(&key(file)).map_or(&[][..], Vec::as_slice);
-            let is_among = |is_withheld: bool| {
-                alike.iter().any(|it| self.docker.withheld.contains_key(*it) == is_withheld && read(it) == read(file))
-            };
+            // An earlier stage can copy a file that `sources` leaves out.
+            let is_ignored = |it: &Path| self.docker.withheld.contains_key(it) && self.context.ignores(it);
+            let is_among = |ignored: bool| alike.iter().any(|it| is_ignored(it) == ignored && read(it) == read(file));
             is_among(true) && !is_among(false)
         };
         packed.iter().filter(|file| self.is_built(file)).filter(is_copy).cloned().collect()

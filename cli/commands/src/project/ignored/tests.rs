@@ -77,17 +77,17 @@ fn all_three_sources_of_rules_apply_even_if_one_ignores_the_whole_project() {
 fn what_only_one_of_the_two_images_has_is_named() {
     let folder = tempfile::tempdir().unwrap();
     let top = folder.path().canonicalize().unwrap().join("top");
-    let files = r"add old.wasm a.json; echo 1 >key; echo 2 >same; add b/cover; cp same b
+    let files = r"add old.wasm a.json; echo 1 >key; echo 2 >same; add b/cover; cp same b; echo 3 >moved
         echo cover >.gitignore; printf '*.wasm\n*.json\nkey\nsame' >.dockerignore";
     run(folder.path(), &format!("{PRELUDE}\n{files}"));
     let paths = |text: &str| text.split(' ').map(PathBuf::from).collect();
     // The second build writes nothing.
-    for step in ["touch new.wasm b/.hash; mkdir c; cp key same c", ""] {
-        let packing = Packing { sources: Some(vec![".".to_owned()]), ..Packing::default() };
+    for step in ["touch new.wasm b/.hash; mkdir c; cp key same moved c", ""] {
+        let packing = Packing { sources: Some(vec![".".to_owned(), "!moved".to_owned()]), ..Packing::default() };
         let mut ignored = Ignored::find(&top, Packing { outputs: vec![".".to_owned()], ..packing }).unwrap();
         ignored.allow_earlier_products();
         run(&top, step);
-        let packed = paths("old.wasm new.wasm b/.hash c/key c/same");
+        let packed = paths("old.wasm new.wasm b/.hash c/key c/moved c/same");
         ignored.choice = Mutex::new(Choice { packed, withheld: paths("a.json b/cover") });
         let remarks = ignored.remarks(&[]).join("\n");
         for text in ["are not packed: b/cover\n", "`sources`: a.json\n", "wrote them: old.wasm\n"] {
