@@ -11,10 +11,20 @@ const RESERVED: [&str; 4] = ["/etc/ssl", "/proc", "/sys", "/usr/lib"];
 /// The names of folders whose files are disposable. The node does not even list those in `/tmp` and the like.
 const TEMPORARY: [&str; 4] = ["tmp", "temp", ".tmp", ".temp"];
 
+/// The names of folders for assets and build results. A start that writes among their packed files generates more of them.
+const GENERATED: [&str; 4] = ["build", "dist", "public", "static"];
+
 /// Files that only keep an empty folder in Git.
 const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 
-pub(super) fn is_temporary(file: &str) -> bool {
+/// Checks for a file that need not outlive its Pod.
+pub(super) fn is_disposable(file: &str, packed: &[String]) -> bool {
+    let is_database = [".db", ".sqlite"].iter().any(|extension| file.contains(extension));
+    let is_asset = file.rsplit('/').skip(1).any(|folder| GENERATED.contains(&folder)) && !is_database;
+    is_temporary(file) || (is_asset && mount_for(file, packed).is_none())
+}
+
+fn is_temporary(file: &str) -> bool {
     // A log could fill the claim that also holds the data.
     is_within(file, "/var/log") || file.rsplit('/').skip(1).any(|folder| TEMPORARY.contains(&folder))
 }
@@ -50,6 +60,11 @@ mod tests {
             ("/a", None),
         ] {
             assert_eq!(mount_for(file, &packed), expected, "{file}");
+        }
+        for (file, expected) in
+            [("/app/dist/a", true), ("/app/dist/a.db", false), ("/app/dist/new/a", false), ("/app/a", false)]
+        {
+            assert_eq!(is_disposable(file, &packed), expected, "{file}");
         }
     }
 }

@@ -81,11 +81,11 @@ impl Observation {
 
     /// The folders at which a claim would keep the unsaved files.
     pub(super) fn unsaved_folders<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = &'a str> {
-        self.lost_files().filter_map(|file| mount_for(file, run))
+        self.lost_files(run).filter_map(|file| mount_for(file, run))
     }
 
-    fn lost_files(&self) -> impl Iterator<Item = &str> {
-        self.unsaved_files.iter().map(String::as_str).filter(|file| !folders::is_temporary(file))
+    fn lost_files<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = &'a str> {
+        self.unsaved_files.iter().map(String::as_str).filter(|file| !folders::is_disposable(file, packed(run)))
     }
 
     /// The port for the request.
@@ -124,7 +124,8 @@ impl Observation {
     }
 
     fn losses(&self, run: &Run) -> Vec<Finding> {
-        let (mountable, others): (Vec<_>, Vec<_>) = self.lost_files().partition(|file| mount_for(file, run).is_some());
+        let (mountable, others): (Vec<_>, Vec<_>) =
+            self.lost_files(run).partition(|file| mount_for(file, run).is_some());
         let mounts = list(BTreeSet::from_iter(self.unsaved_folders(run))).unwrap_or_default();
         let to_mount = format!("Mount a claim at {mounts}");
         let to_move = "Their folders belong to the program or the system, so give them a folder of their own";
@@ -132,7 +133,7 @@ impl Observation {
             let advice = format!("These files are lost with the Pod. {advice}, or use /tmp if they are disposable");
             Some((Level::Change, format!("wrote outside volumes: {}\n{advice}", list(files)?)))
         };
-        let temporary = list(self.unsaved_files.iter().filter(|file| folders::is_temporary(file)));
+        let temporary = list(self.unsaved_files.iter().filter(|file| folders::is_disposable(file, packed(run))));
         let temporary = temporary.map(|all| (Level::Note, format!("wrote files that end with the Pod: {all}")));
         [(mountable, to_mount.as_str()), (others, to_move)].into_iter().filter_map(describe).chain(temporary).collect()
     }
@@ -214,7 +215,11 @@ impl Observation {
 }
 
 fn mount_for<'a>(file: &'a str, run: &Run) -> Option<&'a str> {
-    folders::mount_for(file, run.program.as_ref().map_or(&[], |program| &program.packed))
+    folders::mount_for(file, packed(run))
+}
+
+fn packed(run: &Run) -> &[String] {
+    run.program.as_ref().map_or(&[], |program| &program.packed)
 }
 
 fn named_ports(run: &Run) -> BTreeSet<u16> {
