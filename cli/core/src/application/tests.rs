@@ -206,6 +206,7 @@ fn the_job_has_the_variables_and_the_claim_of_the_deployment() {
     let kinds: Vec<_> = objects.iter().map(|object| object["kind"].as_str().unwrap()).collect();
     assert_eq!(kinds, ["Deployment", "Service", "PersistentVolumeClaim", "Job"]);
     let [server, job] = [0, 3].map(|index| &objects[index]["spec"]["template"]["spec"]);
+    assert_eq!([server, job].map(|pod| pod["enableServiceLinks"].as_bool()), [Some(false); 2]);
     assert_eq!(server["containers"][0]["ports"][0]["containerPort"], 8000);
     assert_eq!(job["containers"][0]["command"], json!(["python", "manage.py", "migrate"]));
     for at in ["/volumes/0", "/containers/0/volumeMounts/0", "/containers/0/env/1/valueFrom", "/containers/0/image"] {

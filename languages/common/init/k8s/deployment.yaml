@@ -17,6 +17,8 @@ spec:
         app: {{name}}
 ?handler {{reuse}}
     spec:
+      # Each Service would add variables such as NAME_PORT, which the application may take for its own settings.
+      enableServiceLinks: false
       containers:
         - name: {{name}}
           image: {{name}}

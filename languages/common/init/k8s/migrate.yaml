@@ -10,6 +10,7 @@ spec:
   template:
     spec:
       restartPolicy: Never
+      enableServiceLinks: false
       containers:
         - name: migrate
           image: {{name}}
