@@ -40,6 +40,7 @@ impl Application<'_> {
         let mut variables = self.variables(&paths, &mut report);
         let arguments = self.arguments(&mut variables, &mut report);
         let job = migration.as_ref().map(|(command, _)| self.job(command, &mut variables, &mut report));
+        let sources = self.build_sources(migration.is_some(), &paths);
         self.report_image(&paths, &mut report);
         self.report_kept_settings(&include, &mut report);
 
@@ -78,7 +79,8 @@ impl Application<'_> {
             has_postgres: database.is_some(),
             migration: job,
         };
-        let text = self.settings(entry, migration.as_ref().map(|(command, _)| command), &include, &mut report);
+        let text =
+            self.settings(entry, migration.as_ref().map(|(command, _)| command), &include, &sources, &mut report);
         let settings = File { path: SETTINGS, text };
         Some(Adoption {
             facts,
@@ -101,7 +103,14 @@ impl Application<'_> {
     }
 
     /// The text of `dhow.toml`.
-    fn settings(&self, entry: &str, migration: Option<&Start>, include: &[String], report: &mut Report) -> String {
+    fn settings(
+        &self,
+        entry: &str,
+        migration: Option<&Start>,
+        include: &[String],
+        sources: &[String],
+        report: &mut Report,
+    ) -> String {
         let mut text = format!("name = {}\n", quoted(&self.name));
         if self.is_plain_server() && include.is_empty() {
             return text;
@@ -110,7 +119,7 @@ impl Application<'_> {
         let script = migration.filter(|_| self.support.command_prefix.is_some()).and_then(|it| it.words.get(1..2));
         text.extend(script.map(|script| format!("commands = {}\n", list(script))));
         text.extend((!include.is_empty()).then(|| format!("include = {}\n", list(include))));
-        text.push_str(&format!("\n[build]\nsources = {}\n", list(&self.build_sources(migration.is_some()))));
+        text.push_str(&format!("\n[build]\nsources = {}\n", list(sources)));
         let variables =
             self.build_variables(report).into_iter().map(|(name, value)| format!("{name} = {}", quoted(&value)));
         let variables: Vec<_> = variables.collect();

@@ -111,7 +111,7 @@ impl Application<'_> {
     }
 
     /// The value of `sources`: the paths of the final stage, or else those that any of the stages read.
-    pub(super) fn build_sources(&self, has_job: bool) -> Vec<String> {
+    pub(super) fn build_sources(&self, has_job: bool, volumes: &[&str]) -> Vec<String> {
         // A package's script may migrate with files that only a build stage has.
         let own = self.final_sources().filter(|_| !has_job || self.support.command_prefix.is_none());
         let is_final = own.is_some();
@@ -125,7 +125,29 @@ impl Application<'_> {
         let has_entry = self.sources.files.first().is_some_and(|(file, _)| self.image().layout.has(file));
         let is_exact = self.support.compiler.is_none() && (has_entry || is_final) && sources.iter().all(is_plain);
         let copied = if is_exact { sources.into_iter().collect() } else { vec![".".to_owned()] };
-        [copied, self.project.exclusions.clone()].concat()
+        let seeds = self.seeds(volumes).into_iter().filter(|it| is_exact && is_plain(it) && !it.contains(['*', '?']));
+        [copied, self.project.exclusions.clone(), seeds.map(|path| format!("!{path}")).collect()].concat()
+    }
+
+    /// The project's paths that the image has only in a volume. Packed, they would be beside the volume, where a
+    /// program may prefer them and then save its changes.
+    fn seeds(&self, volumes: &[&str]) -> BTreeSet<String> {
+        let is_mounted = |path: &str| volumes.iter().any(|volume| is_within(path, volume));
+        let named = self.named_paths();
+        let mut seeds = BTreeSet::new();
+        let mut needed = Vec::new();
+        for Copy { to, origin, .. } in &self.image().layout.copies {
+            let (Origin::Project(path) | Origin::Built { path: Some(path), .. }) = origin else { continue };
+            let own = absolute(self.home(), path);
+            let is_named = named.iter().any(|it| is_within(&self.place_of(it), &own));
+            if is_mounted(to) && !is_mounted(&own) && !is_named && !path.is_empty() {
+                seeds.insert(path.clone());
+            } else {
+                needed.push(path);
+            }
+        }
+        seeds.retain(|seed| !needed.iter().any(|it| it.is_empty() || is_within(seed, it) || is_within(it, seed)));
+        seeds
     }
 
     /// The patterns for the project's paths in the final stage, if these are known to hold the program.
@@ -195,6 +217,9 @@ impl Application<'_> {
                         }
                         _ if volumes.iter().any(|volume| is_within(to, volume)) && !named.contains(to) => {
                             "These copy into a volume, but a claim starts empty".to_owned()
+                        }
+                        _ if volumes.iter().any(|volume| is_within(to, volume) && !is_within(&own, volume)) => {
+                            format!("On Dhow, `{to}` is at `{own}`, outside the volume, so changes to it are lost")
                         }
                         _ if is_found || named.iter().any(|it| is_within(to, it) && self.place_of(it) != *it) => {
                             continue;

@@ -192,6 +192,20 @@ fn no_value_breaks_the_files() {
 }
 
 #[test]
+fn a_file_that_is_only_copied_into_a_volume_is_not_packed_beside_it_silently() {
+    for (lines, sources, remark) in [
+        ("COPY dev.js .\nCMD node dev.js", "dev.js package.json seed.json !seed.json", "a claim starts empty"),
+        ("COPY . .\nCMD node dev.js", ".", "a claim starts empty"),
+        ("COPY dev.js .\nCMD node dev.js /state/seed.json", "dev.js package.json seed.json", "changes to it are lost"),
+    ] {
+        let text = format!("FROM a\nWORKDIR /srv\nVOLUME /state\nCOPY seed.json /state/\n{lines}");
+        let adoption = with_dockerfile(NODE, &text, &[("seed.json", "")]);
+        assert_eq!(Settings::parse(&adoption.settings.text).unwrap().build.sources.unwrap().join(" "), sources);
+        assert!(adoption.report.untranslated().join("\n").contains(remark), "{lines}");
+    }
+}
+
+#[test]
 fn a_volume_in_the_working_directory_is_mounted_under_both_paths() {
     let adoption =
         with_dockerfile(NODE, "FROM a\nWORKDIR /srv\nCOPY *.js* ./\nVOLUME /srv/state\nCMD node dev.js", &[]);
