@@ -55,7 +55,12 @@ fn check(cluster: &Cluster, volumes: &[&str]) {
         let unscheduled = count("/conditions", "Too many pods");
         let is_settled = running + refused + unscheduled == REPLICAS && running >= 64 && unscheduled > 0;
         let is_settled = is_settled && (refused == 0) == volumes.is_empty();
-        is_settled.then_some(()).ok_or(format!("{running} run, {refused} are refused, {unscheduled} are unscheduled"))
+        is_settled.then_some(()).ok_or_else(|| {
+            let containers = list["items"].as_array().unwrap().iter().map(|pod| &pod["status"]["containerStatuses"][0]);
+            let other =
+                containers.filter(|it| it["ready"] == false).find(|it| !it["state"].to_string().contains("raise"));
+            format!("{running} run, {refused} are refused, {unscheduled} are unscheduled; another has {other:?}")
+        })
     });
     assert!(http_get(cluster.node_port("hello-http"), "/x").contains("you asked for /x"));
     let echo = cluster.node_port("echo");
