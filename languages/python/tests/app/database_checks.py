@@ -92,6 +92,15 @@ def is_rejected(connection: Any, parameters: Any) -> bool:
     return False
 
 
+def in_transaction(path: str) -> sqlite3.Connection:
+    """The native Python may be older than `autocommit`."""
+    if sys.version_info >= (3, 12):
+        return sqlite3.connect(path, timeout=0, autocommit=False)
+    connection = sqlite3.connect(path, timeout=0)
+    connection.execute("BEGIN")
+    return connection
+
+
 def check_zone(path: str) -> dict[str, bool]:
     """No node is in this zone."""
     local = "time(0, 'unixepoch', 'localtime')"
@@ -107,7 +116,7 @@ def check_zone(path: str) -> dict[str, bool]:
             with suppress(sqlite3.NotSupportedError):
                 connection.execute("INSERT INTO log DEFAULT VALUES")
             times += connection.execute("SELECT a FROM log").fetchall()
-        with closing(sqlite3.connect(path, autocommit=False)) as connection:
+        with closing(in_transaction(path)) as connection:
             connection.text_factory = bytes
             with suppress(sqlite3.NotSupportedError):
                 found = connection.execute("SELECT * FROM v").fetchone()
@@ -126,7 +135,7 @@ def is_locking_native(path: str) -> bool:
     with closing(sqlite3.connect(path, timeout=0)) as first:
         first.execute("BEGIN EXCLUSIVE")
         first.execute(change)
-        with closing(sqlite3.connect(path, timeout=0, autocommit=False)) as second:
+        with closing(in_transaction(path)) as second:
             first.commit()
             first.execute(change)
             second.execute("SELECT 1")
