@@ -79,6 +79,10 @@ async function main() {
   });
   assert.deepEqual(fs.readdirSync("linked"), ["b"]);
   assert.equal(fs.readFileSync("kept", "utf8"), "kept");
+  fs.linkSync("kept", "same");
+  await assert.rejects(fs.promises.cp("kept", "same"), {
+    code: "ERR_FS_CP_EINVAL",
+  });
   assert.deepEqual(fs.readdirSync("copy", "hex"), ["62"]);
   assert.deepEqual(
     fs.readdirSync("copy", { encoding: "latin1", recursive: true }),

@@ -67,7 +67,9 @@ export function cpSync(
       path: to,
     });
   }
-  if (fs.existsSync(to) && fs.realpathSync(to) === fs.realpathSync(from))
+  // Two mounts of a volume give one file two real paths.
+  const target = fs.statSync(to, { throwIfNoEntry: false });
+  if (target?.ino === stats.ino && target.dev === stats.dev)
     throw createSystemError({
       code: "ERR_FS_CP_EINVAL",
       message: "Cannot copy a path onto itself",
