@@ -96,7 +96,9 @@ async fn deploy(
         let loaded = tokio::time::timeout_at(deadline, rollout.wait_for_loading());
         tokio::select! {
             failure = rollout.failure() => return Err(failure),
-            _ = join(loaded, tokio::time::sleep(SETTLE_TIME)) => {}
+            (loaded, ()) = join(loaded, tokio::time::sleep(SETTLE_TIME)) => if loaded.is_err() {
+                output::note(format!("warning: a new Pod may still be loading after {timeout} s"));
+            },
         }
     }
     output::line(format!("deployed to {}, namespace {}", session.client.server(), session.namespace));
