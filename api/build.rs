@@ -2,7 +2,7 @@
 //! no third-party text. The result is compressed into one file, which the `openapi` module includes.
 //!
 //! The sources are read where cargo unpacked them. If they are not found, the build succeeds with a warning and the
-//! documents have no descriptions.
+//! documents have no descriptions. Nor have they without the feature `full`.
 
 #![allow(clippy::disallowed_methods, reason = "it reads files, which the crate itself does not")]
 #![allow(clippy::print_stdout, reason = "build scripts talk to cargo through standard output")]
@@ -26,9 +26,10 @@ fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed={TABLE}");
     println!("cargo::rerun-if-env-changed=CARGO_HOME");
     let wanted = names(&fs::read_to_string(TABLE)?);
-    let text = match find_sources() {
-        Some(dir) => collect(&dir, &wanted)?,
-        None => {
+    let text = match cfg!(feature = "full").then(find_sources) {
+        None => String::new(),
+        Some(Some(dir)) => collect(&dir, &wanted)?,
+        Some(None) => {
             println!("cargo::warning=the sources of `{CRATE}` were not found: `explain` will show no descriptions");
             String::new()
         }

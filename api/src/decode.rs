@@ -16,11 +16,11 @@ mod yaml_limits;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-use crate::Tree;
 use crate::field::{Fault, quote};
 use crate::protobuf::go_duration;
 use crate::schema::{FieldType, META, Schema, Type, table};
 use crate::status::ApiError;
+use crate::{Tree, key_order};
 
 pub(crate) use normal::is_empty;
 
@@ -334,7 +334,7 @@ fn set_kind(tree: &mut Tree, expected: &'static Type) -> Result<(), ApiError> {
         };
         if absent {
             // In front, where readers look for it.
-            map.shift_insert(0, key.to_owned(), value.into());
+            key_order::insert_first(map, key, value.into());
         }
     }
     let found = |key: &str| map.get(key).and_then(Tree::as_str);

@@ -27,6 +27,7 @@ pub mod field;
 pub mod goform;
 pub mod index;
 pub mod jsonpath;
+mod key_order;
 pub mod kinds;
 pub mod meta;
 pub mod openapi;

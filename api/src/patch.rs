@@ -3,9 +3,9 @@
 
 use serde_json::Map;
 
-use crate::Tree;
 use crate::decode::kind_of;
 use crate::status::ApiError;
+use crate::{Tree, key_order};
 
 mod strategic;
 mod three_way;
@@ -169,7 +169,7 @@ fn add(tree: &mut Tree, path: &[String], value: Tree) -> Option<()> {
 fn remove(tree: &mut Tree, path: &[String]) -> Option<Tree> {
     let (last, parents) = path.split_last()?;
     match find(tree, parents)? {
-        Tree::Object(map) => map.shift_remove(last),
+        Tree::Object(map) => key_order::remove(map, last),
         Tree::Array(list) => {
             let at = position(last, list.len())?;
             (at < list.len()).then(|| list.remove(at))
@@ -193,7 +193,7 @@ fn merge_into(tree: &mut Tree, patch: &Tree, depth: usize) {
     let map = crate::meta::map_of(tree);
     for (key, value) in patch {
         if value.is_null() {
-            map.shift_remove(key);
+            key_order::remove(map, key);
         } else {
             merge_into(map.entry(key.as_str()).or_insert(Tree::Null), value, depth + 1);
         }

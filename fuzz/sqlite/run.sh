@@ -9,7 +9,7 @@ set -euo pipefail
 clang=${CLANG:-clang}
 
 case ${0##*/}:${CARGO_PKG_NAME:-} in
-cc:libsqlite3-sys) exec "$clang" "$@" -O1 -fsanitize=address,fuzzer-no-link -mllvm -asan-stack=0 ;;
+cc:dhow-sqlite) exec "$clang" "$@" -O1 -fsanitize=address,fuzzer-no-link -mllvm -asan-stack=0 ;;
 cc:*) PATH=${PATH//"${0%/*}:"/} exec cc "$@" ;;
 wrapper:dhow-interfaces)
     RUSTC_BOOTSTRAP=1 exec "$@" -Zsanitizer=address -Cunsafe-allow-abi-mismatch=sanitizer -Cpasses=sancov-module \

@@ -72,5 +72,5 @@ pub use dhow_interfaces::RecoveredClaim;
 pub use dhow_interfaces::SavedSession;
 pub use engine::{Config, Engine, EngineError};
 
-/// The version of Wasmtime that runs the guests, as `Cargo.lock` has it.
-pub const RUNTIME_VERSION: &str = env!("DHOW_WASMTIME_VERSION");
+/// The version of Wasmtime that runs the guests.
+pub const RUNTIME_VERSION: &str = wasmtime_environ::VERSION;

@@ -14,7 +14,7 @@ use std::ptr::null_mut;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use rusqlite::ffi::{self, SQLITE_OK, sqlite3, sqlite3_stmt};
+use dhow_sqlite::{self as ffi, SQLITE_OK, sqlite3, sqlite3_stmt};
 
 use super::heap::EXPENSIVE_BYTES;
 use super::names::{Access, Name};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use dhow_host::Guest;
-use rusqlite::ffi;
+use dhow_sqlite as ffi;
 use wasmtime::component::{ComponentType, Linker, Lower, ResourceType};
 
 use super::names::Name;

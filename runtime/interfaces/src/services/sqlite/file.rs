@@ -8,8 +8,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use dhow_host::{SpaceNeeded, sqlite_locks as locks};
+use dhow_sqlite::{SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED};
 use dhow_volume::{Flush, Offset, PAGE_BYTES, pages_of};
-use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED};
 use rustix::fs::{self as sys, OFlags, SeekFrom};
 use rustix::io::{Errno, ReadWriteFlags, preadv2};
 

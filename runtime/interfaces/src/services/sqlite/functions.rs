@@ -6,7 +6,7 @@
 use std::ffi::{CStr, c_int, c_void};
 use std::ptr::{null_mut, without_provenance_mut};
 
-use rusqlite::ffi::{self, SQLITE_OK, sqlite3_context, sqlite3_value};
+use dhow_sqlite::{self as ffi, SQLITE_OK, sqlite3_context, sqlite3_value};
 
 use super::database::{Raw, VALUE_BYTES_MAX};
 use super::task::{Context, current};

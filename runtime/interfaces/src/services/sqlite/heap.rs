@@ -6,7 +6,7 @@ use std::ffi::{c_int, c_void};
 use std::ptr::null_mut;
 
 use dhow_host::Charge;
-use rusqlite::ffi;
+use dhow_sqlite as ffi;
 
 use super::task::{Context, current};
 

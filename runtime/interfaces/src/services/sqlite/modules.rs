@@ -7,9 +7,9 @@ use std::sync::Arc;
 
 use bytes::{Buf, BufMut};
 use dhow_host::{DHOW_MODULE, Guest, module_bytes};
+use dhow_sqlite as ffi;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared};
-use rusqlite::ffi;
 use wasmtime::component::Resource;
 use wasmtime::{Caller, Linker};
 

@@ -8,8 +8,8 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use dhow_host::sqlite_logs::contend;
+use dhow_sqlite::{SQLITE_LOCK_RESERVED, SQLITE_LOCK_SHARED};
 use dhow_volume::{FileId, Seq};
-use rusqlite::ffi::{SQLITE_LOCK_RESERVED, SQLITE_LOCK_SHARED};
 use rustix::fs as sys;
 use rustix::io::Errno;
 

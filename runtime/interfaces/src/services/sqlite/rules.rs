@@ -4,7 +4,7 @@ use std::cell::Cell;
 use std::ffi::{CStr, c_char, c_int, c_void};
 use std::sync::atomic::Ordering;
 
-use rusqlite::ffi;
+use dhow_sqlite as ffi;
 
 use super::task::current;
 

@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use std::sync::atomic::{Ordering, fence};
 use std::time::Duration;
 
-use rusqlite::ffi::{self, SQLITE_OK, sqlite3_file, sqlite3_vfs};
+use dhow_sqlite::{self as ffi, SQLITE_OK, sqlite3_file, sqlite3_vfs};
 use rustix::fs::OFlags;
 
 use super::drivers::Failure;
@@ -108,8 +108,7 @@ pub(super) fn initialize() -> Result<(), Error> {
             ffi::sqlite3_vfs_register(Box::leak(Box::new(vfs)), 0) == SQLITE_OK
         }
     });
-    let in_use = || Error::Io("SQLite cannot be sandboxed: the program that embeds the node used it first".to_owned());
-    READY.then_some(()).ok_or_else(in_use)
+    READY.then_some(()).ok_or_else(|| Error::Io("SQLite could not be initialized".to_owned()))
 }
 
 /// Runs a callback in the current context, and turns its error into `failure`.

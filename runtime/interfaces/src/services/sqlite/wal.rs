@@ -27,9 +27,9 @@ use std::sync::{Arc, OnceLock, Weak};
 use dhow_files::if_found;
 use dhow_host::sqlite_locks as locks;
 use dhow_host::sqlite_logs::{self, Listener};
+use dhow_sqlite::{SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED};
 use dhow_volume::FileId;
 use parking_lot::Mutex;
-use rusqlite::ffi::{SQLITE_LOCK_NONE, SQLITE_LOCK_SHARED};
 use rustix::fs::{self as sys, OFlags};
 use rustix::io::Errno;
 

@@ -4,7 +4,7 @@
 
 use std::ffi::c_int;
 
-use rusqlite::ffi::{self, sqlite3_stmt};
+use dhow_sqlite::{self as ffi, sqlite3_stmt};
 
 use super::super::names::{Access, Name};
 use super::super::{Error, Text, Value};

@@ -2,8 +2,8 @@
 
 use std::ffi::c_int;
 
+use dhow_sqlite as ffi;
 use dhow_volume::Damage;
-use rusqlite::ffi;
 use rustix::fs::OFlags;
 
 use super::super::file::{DATABASE, MAGIC};

@@ -3,7 +3,7 @@
 use std::ffi::c_int;
 use std::sync::atomic::Ordering;
 
-use rusqlite::ffi;
+use dhow_sqlite as ffi;
 
 use super::super::Value;
 use super::Database;

@@ -4,7 +4,7 @@ use std::ffi::{CStr, c_int};
 use std::ptr::slice_from_raw_parts;
 
 use dhow_host::Charge;
-use rusqlite::ffi::{self, sqlite3_stmt};
+use dhow_sqlite::{self as ffi, sqlite3_stmt};
 
 use super::super::{Error, QueryResult, RowResult, Text, Value};
 use super::{Cursor, Database, check};
