@@ -20,6 +20,7 @@ cp "$out/echo_p3.wasm" echo-p3/echo-p3.wasm
 cp "$out/guestbook_frontend.wasm" guestbook/guestbook-frontend.wasm
 cp "$out/guestbook-store.wasm" guestbook/guestbook-store.wasm
 cp "$out/sensor.wasm" sensor/sensor.wasm
+cp "$out/thermostat.wasm" thermostat/thermostat.wasm
 cp "$out/visits.wasm" visits/visits.wasm
 cp "$out/website-operator.wasm" operator/website-operator.wasm
 cp "$out/website_server.wasm" operator/website-server.wasm

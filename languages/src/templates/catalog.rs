@@ -90,6 +90,7 @@ pub(crate) const WIT_P3: Layer = wit!(
     "0.3/deps/sockets.wit"
 );
 pub(crate) const WIT_SERIAL: Layer = wit!("deps/serial.wit");
+const WIT_DEVICES: Layer = wit!("deps/gpio.wit", "deps/i2c.wit");
 pub(crate) const WIT_SQLITE: Layer = wit!("deps/spin.wit");
 pub(crate) const WIT_DATABASE: Layer = wit!("deps/sqlite.wit");
 pub(crate) const WIT_POSTGRES: Layer = wit!("deps/postgres.wit");
@@ -103,6 +104,7 @@ pub(crate) const WIT: &[Layer] = &[
     WIT_WASI,
     WIT_DHOW,
     WIT_EXTRAS,
+    WIT_DEVICES,
     WIT_SQLITE,
     WIT_DATABASE,
     WIT_POSTGRES,

@@ -46,7 +46,7 @@ pub use optional::{
     add_p1_to_linker, add_to_linker, depends_on_label, is_known_import, is_p1_extension, optional_interfaces,
     required_wasi,
 };
-pub use origins::origin_of;
+pub use origins::{is_hardware_import, origin_of};
 pub use services::mqtt::trigger::SavedSession;
 pub use services::spin_http::inbound::{SpinHandler, SpinHandlerPre};
 pub use services::spin_http::wagi::WagiCall;

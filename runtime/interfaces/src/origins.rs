@@ -60,6 +60,9 @@ const LINKED_BY_SPIN: &[&str] = &[
     "wasi:otel/tracing@0.2.0-rc.2",
 ];
 
+/// The interfaces of Dhow that only nodes with such hardware link.
+const OF_HARDWARE: &[&str] = &["dhow:gpio/lines@0.1.", "dhow:i2c/devices@0.1."];
+
 /// The packages of WASI's releases. A release candidate of any other package has no release to rebuild for.
 const RELEASED_WASI: &[&str] =
     &["wasi:cli/", "wasi:clocks/", "wasi:filesystem/", "wasi:http/", "wasi:io/", "wasi:random/", "wasi:sockets/"];
@@ -131,12 +134,21 @@ const ORIGINS: &[(&[&str], &str)] = &[
         "from wasmCloud; if a component exports it, add that as a container of the same Pod, and otherwise use an \
          interface from Dhow's table of interfaces",
     ),
+    (
+        OF_HARDWARE,
+        "offered only by nodes with --gpio-line or --i2c-device; request a line or device in `resources.limits`",
+    ),
     (&["dhow:"], "from another version of Dhow; upgrade the node, or rebuild against this version's `wit/`"),
 ];
 
 /// Whether Spin links this import, so that a program for Spin may have it without ever calling it.
 pub(crate) fn is_linked_by_spin(import: &str) -> bool {
     LINKED_BY_SPIN.iter().any(|name| *name == import || is_compatible(name, import))
+}
+
+/// Whether an import is an interface of Dhow that a node offers if it has GPIO lines or I²C devices.
+pub fn is_hardware_import(import: &str) -> bool {
+    OF_HARDWARE.iter().any(|prefix| import.starts_with(prefix))
 }
 
 /// The origin of an import that the host lacks, and an alternative. `None` for an application's own name.
@@ -173,6 +185,8 @@ mod tests {
             ("wasi:http/types@0.3.0-rc-2025-09-16", "release candidate of WASI 0.3"),
             ("wasi:webgpu/webgpu@0.3.0-rc.2", "no access to a GPU"),
             ("wasi:crypto/hash@0.3.0-rc.1", "a WASI proposal"),
+            ("dhow:gpio/lines@0.1.0", "--gpio-line"),
+            ("dhow:i2c/devices@0.2.0", "another version of Dhow"),
             ("spin:graph/graph@9.0.0", "of Spin"),
             ("wasmcloud:bus/lattice@1.0.0", "from wasmCloud"),
         ] {

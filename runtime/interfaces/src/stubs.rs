@@ -41,7 +41,15 @@ const GRANTS: &[(&str, &[&str])] = &[
     ("environment", &["wasi:cli/environment"]),
     (
         "files",
-        &["wasi:filesystem/preopens", "wasi:blobstore/", "wasmcloud:blobstore/", "dhow:pod/files", "dhow:serial/"],
+        &[
+            "wasi:filesystem/preopens",
+            "wasi:blobstore/",
+            "wasmcloud:blobstore/",
+            "dhow:pod/files",
+            "dhow:serial/",
+            "dhow:gpio/",
+            "dhow:i2c/",
+        ],
     ),
     ("key_value_stores", &["fermyon:spin/key-value", "spin:key-value/", "wasi:keyvalue/", "wasmcloud:keyvalue/"]),
     ("sqlite_databases", &["dhow:sqlite/", "fermyon:spin/sqlite", "spin:sqlite/"]),

@@ -75,9 +75,11 @@ pub fn describe(wasm: &[u8]) -> Result<Description, LoadError> {
     Ok(description)
 }
 
-/// Whether an import is an interface that a device or another container may provide: one of no known origin.
+/// Whether an import is an interface that a device or another container may provide: one for hardware, or one of no
+/// known origin.
 fn may_be_of_a_device(import: &str) -> bool {
-    import.split_once(':').is_some_and(|(_, rest)| rest.contains('/')) && dhow_interfaces::origin_of(import).is_none()
+    let is_interface = import.split_once(':').is_some_and(|(_, rest)| rest.contains('/'));
+    dhow_interfaces::is_hardware_import(import) || (is_interface && dhow_interfaces::origin_of(import).is_none())
 }
 
 impl Description {
@@ -149,9 +151,11 @@ mod tests {
         assert_eq!((found.kind, found.entry), ("component", Some(EntryPoint::Http)));
         assert_eq!(found.missing, ["wasi:nn/graph@0.2.0"]);
         assert_eq!((found.memory_min, found.has_names, found.has_dwarf), (2 << 16, false, true));
-        let device = r#"(component (import "acme:pump/valve@0.1.0" (instance)))"#;
-        let found = describe(&wat::parse_str(device).unwrap()).unwrap();
-        assert_eq!((found.of_devices, found.missing), (vec!["acme:pump/valve@0.1.0".to_owned()], vec![]));
+        for import in ["acme:pump/valve@0.1.0", "dhow:gpio/lines@0.1.0"] {
+            let device = format!(r#"(component (import "{import}" (instance)))"#);
+            let found = describe(&wat::parse_str(device).unwrap()).unwrap();
+            assert_eq!((found.of_devices, found.missing), (vec![import.to_owned()], vec![]));
+        }
 
         assert_eq!(describe(&wat::parse_str("(component)").unwrap()).unwrap().entry, None);
         assert!(matches!(describe(b"text"), Err(LoadError::NotWasm { .. })));

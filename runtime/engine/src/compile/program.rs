@@ -380,10 +380,12 @@ pub(crate) fn inspect(wasm: &[u8], interfaces: &[HostInterface]) -> Result<Shape
     shape_of(wasm, |name| interfaces.iter().any(|interface| interface.serves(name)))
 }
 
-/// The same for a node whose machine may offer more than this one: every interface but those of WASI and Dhow.
+/// The same for a node whose machine may offer more than this one: Dhow's interfaces for hardware, and every
+/// interface but those of WASI and Dhow.
 #[cfg(feature = "compiler")]
 pub(crate) fn inspect_for_others(wasm: &[u8]) -> Result<Shape, LoadError> {
-    shape_of(wasm, |name| name.contains(':') && !["wasi:", "dhow:"].iter().any(|own| name.starts_with(own)))
+    let is_foreign = |name: &str| name.contains(':') && !["wasi:", "dhow:"].iter().any(|own| name.starts_with(own));
+    shape_of(wasm, |name| is_foreign(name) || dhow_interfaces::is_hardware_import(name))
 }
 
 fn shape_of(wasm: &[u8], offers: impl Fn(&str) -> bool) -> Result<Shape, LoadError> {

@@ -265,8 +265,10 @@ fn needs(found: &Description) -> Vec<String> {
     if found.imports.iter().any(|name| name.starts_with("dhow:kubernetes/")) {
         lines.push("serviceAccountName: an account whose roles allow its calls to the API server".to_owned());
     }
-    if found.imports.iter().any(|name| name.starts_with("dhow:serial/")) {
-        lines.push("resources.limits: `serial.dhow.dev/NAME: 1` for each serial port that it opens".to_owned());
+    for (kind, device) in [("serial", "serial port"), ("gpio", "GPIO line"), ("i2c", "I2C device")] {
+        if found.imports.iter().any(|name| name.starts_with(&format!("dhow:{kind}/"))) {
+            lines.push(format!("resources.limits: `{kind}.dhow.dev/NAME: 1` for each {device} that it opens"));
+        }
     }
     if found.imports.iter().any(|name| name.starts_with("wasi:filesystem/") || name.ends_with(".path_open")) {
         lines.push("volumeMounts: for the files that it needs; without them it sees only its own few files".to_owned());
