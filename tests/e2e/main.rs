@@ -46,6 +46,7 @@ mod operators;
 mod output;
 mod own_namespace;
 mod per_device;
+mod pinned_images;
 mod pod_certificates;
 mod pods;
 mod policies;

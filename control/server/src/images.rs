@@ -13,6 +13,7 @@ mod sweep;
 mod unused;
 mod uses;
 
+pub(crate) use dhow_api::images::RECORDS as IMAGES;
 pub(crate) use list::{list, orphaned};
 pub(crate) use owner::space_of;
 pub(crate) use sweep::run as sweep;
@@ -36,14 +37,10 @@ use http::header::{CONTENT_TYPE, HeaderName, HeaderValue, WWW_AUTHENTICATE};
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Empty, Full};
 use serde_json::json;
-use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, warn};
-
-/// The resource of the records. No kind has it.
-pub(crate) const IMAGES: &str = "images.dhow.dev";
 
 const CONTENT_DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 
@@ -81,8 +78,7 @@ struct Record {
 
 impl Record {
     fn key_of(repository: &str, reference: &str) -> Key {
-        let hash = Sha256::digest(format!("{repository}\n{reference}").as_bytes());
-        Key::new(IMAGES, "", hex::encode(hash))
+        Key::new(IMAGES, "", dhow_api::images::record_name(repository, reference))
     }
 
     fn read(tree: &Tree) -> Record {

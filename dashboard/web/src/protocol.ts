@@ -481,6 +481,6 @@ export interface FleetNode {
   /** Why the agent neither updates nor restarts on request. */
   unable?: string;
   lastContact?: string;
-  applications?: { name: string; version: string; healthy: boolean }[];
+  applications?: { name: string; version: string; digests?: Record<string, string>; healthy: boolean }[];
   failure?: { version: string; reason: string; message: string; log?: string[] };
 }

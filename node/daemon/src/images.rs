@@ -6,6 +6,7 @@ pub(crate) mod file_programs;
 mod repair;
 pub(crate) mod toolbox;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -109,7 +110,9 @@ impl Images {
     /// Returns the digests of the stored programs and files that these Pods name or have run, and of the toolbox, which
     /// their probes and hooks may run.
     pub(crate) fn stored_for(&self, pods: &[Arc<Pod>]) -> BTreeSet<String> {
-        let names: BTreeSet<&str> = pods.iter().flat_map(|pod| image_names(pod)).collect();
+        let pinned = pods.iter().flat_map(|pod| pins(pod)).map(|(image, digest)| Cow::from(image_id(image, digest)));
+        let names: BTreeSet<Cow<'_, str>> =
+            pods.iter().flat_map(|pod| image_names(pod)).map(Cow::from).chain(pinned).collect();
         let named = names.iter().flat_map(|name| self.store.digests_of(self.registries.short_name(name, &self.client)));
         // Files and built-in images have no name in the store, and a status shows the digest of their program.
         named.chain(pods.iter().flat_map(|pod| images_of(pod))).chain(self.toolbox.built_in.used_digest()).collect()
@@ -156,6 +159,8 @@ impl Images {
         if policy != PullPolicy::Always && self.toolbox.stands_in_for(name) {
             return self.toolbox_for(name).await;
         }
+        let pinned = self.pinned_name(pod, image, policy);
+        let name = pinned.as_deref().unwrap_or(name);
         let prospect = self.store.prospect(name, policy, self.sources(&secrets, &had)).await;
         let asks = prospect == PullPlan::Asks;
         let (image, took_ms) = if let PullPlan::Here(image) = prospect {
@@ -179,6 +184,19 @@ impl Images {
             took_ms,
         };
         Ok((image, pulled))
+    }
+
+    /// Returns the name with the digest that the Pod's revision pins, unless the stored tag will do. An image that is never
+    /// pulled can only be the one that the node has.
+    fn pinned_name(&self, pod: &Pod, image: &str, policy: PullPolicy) -> Option<String> {
+        let (_, digest) = pins(pod).find(|(pinned, _)| *pinned == image && dhow_api::images::is_pinnable(image))?;
+        let name = self.registries.short_name(image, &self.client);
+        let is_by_digest = match policy {
+            PullPolicy::Always => true,
+            PullPolicy::IfNotPresent => !self.store.is_name_of(name, digest),
+            PullPolicy::Never => false,
+        };
+        is_by_digest.then(|| image_id(name, digest))
     }
 
     /// Has the files of an image on this node, for a volume; gives their directory too.
@@ -348,6 +366,12 @@ fn image_names(pod: &Pod) -> impl Iterator<Item = &str> {
         let of_volumes = spec.volumes.iter().flatten().filter_map(|volume| volume.image.as_ref()?.reference.as_deref());
         containers.filter_map(|container| container.image.as_deref()).chain(of_volumes)
     })
+}
+
+/// Returns the images that the revision of a Pod pins, with their digests.
+fn pins(pod: &Pod) -> impl Iterator<Item = (&str, &str)> {
+    let annotation = pod.metadata.annotations.as_ref().and_then(|all| all.get(dhow_api::images::PINNED));
+    annotation.into_iter().flat_map(|text| dhow_api::images::entries(text))
 }
 
 /// The digests of the images that a pod's containers have had, as its status tells them.

@@ -3,6 +3,7 @@
 use super::per_device::{CHOSEN, CONFIGURATION, PER_NODE, PER_SITE};
 use super::serving::{self, HANDLER_TIMEOUT, HTTP_CLIENT_IDENTITY, HTTP_CONCURRENCY, HTTP_REQUESTS, HTTP_REUSE};
 use crate::field::{Fault, Faults, Path};
+use crate::images::PINNED;
 use crate::{Tree, meta};
 
 /// What all of them begin with.
@@ -55,7 +56,7 @@ pub(super) fn warnings(path: &Path<'_>, tree: &Tree) -> Vec<String> {
     let unknown = meta::annotations(tree).filter(|(key, _)| key.starts_with(PREFIX) && !KNOWN.contains(key));
     unknown
         // `dhow compose` writes and reads the first, and the DaemonSet controller the others.
-        .filter(|(key, _)| !key.starts_with("dhow.dev/compose-") && ![CHOSEN, CONFIGURATION].contains(key))
+        .filter(|(key, _)| !key.starts_with("dhow.dev/compose-") && ![CHOSEN, CONFIGURATION, PINNED].contains(key))
         .map(|(key, _)| format!("{}: unknown annotation; known annotations are {}", path.key(key), KNOWN.join(", ")))
         .collect()
 }

@@ -33,7 +33,7 @@ mod workload;
 pub(crate) use affinity::Term;
 pub(crate) use autoscaler::{Autoscaler, Behavior, Goal, Identifier, Metric, Pace, Policy, Reference, Select, Source};
 pub(crate) use budget::Budget;
-pub(crate) use content::{ConfigMap, Content, LEDGER, LEDGER_OF};
+pub(crate) use content::{ConfigMap, Content, LEDGER};
 pub(crate) use ingress::{ACME_SECRET, Ingress, Issuer, secret_of_attempts};
 pub(crate) use job::{Concurrency, CronJob, Job};
 pub(crate) use neighbours::{Label, Neighbours, PodTerm, Spread};

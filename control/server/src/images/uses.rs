@@ -1,7 +1,7 @@
 //! Finds the objects that name an image of the cluster's registry.
 //!
 //! An object names an image in any field `image` or `reference`. That one rule covers Pods, the templates of all
-//! workloads, their revisions, image volumes and custom resources.
+//! workloads, their revisions, image volumes and custom resources. A revision also names the digests that it pins.
 
 use super::{Images, Record, sweep};
 use dhow_api::meta;
@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The starts of those fields in stored JSON, which has no white space.
-const FIELDS: [&str; 2] = [r#""image":""#, r#""reference":""#];
+const FIELDS: [&str; 3] = [r#""image":""#, r#""reference":""#, r#""dhow.dev/pinned-images":""#];
 /// `dhow dev` removes its images after every build, although old ReplicaSets name them.
 const DEVELOPMENT: &str = "dhow-dev";
 /// Workloads that a warning names. The others are counted.
@@ -41,7 +41,7 @@ impl Uses {
         for object in objects {
             let text = std::str::from_utf8(object.json()).unwrap_or_default();
             let values = FIELDS.into_iter().flat_map(|field| text.split(field).skip(1));
-            for name in values.filter_map(|rest| rest.split('"').next()) {
+            for name in values.filter_map(|rest| rest.split('"').next()).flat_map(|names| names.split(',')) {
                 by_name.entry(name).or_default().push(object.clone());
             }
         }

@@ -13,6 +13,8 @@ use super::{Phase, Record, Status};
 
 /// The annotation of a revision's copy that names its original.
 pub const COPY_OF: &str = "dhow.dev/copy-of";
+/// The annotation of a ConfigMap that names the DaemonSet whose [`Ledger`] it has.
+pub const LEDGER_OF: &str = "dhow.dev/revisions-of";
 /// The time without another change after which changed objects become a revision. It only keeps the first wave from
 /// starting on half of an upgrade.
 pub const SETTLE_MS: u64 = 5_000;

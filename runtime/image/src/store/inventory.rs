@@ -60,6 +60,12 @@ impl Store {
         record.iter().flat_map(|record| record.parts.kept().into_keys()).map(str::to_owned).collect()
     }
 
+    /// Returns whether a name last stood for the image with this digest.
+    pub fn is_name_of(&self, reference: &str, digest: &str) -> bool {
+        let record = Reference::parse(reference).ok().and_then(|parsed| self.record(&parsed.to_string()));
+        record.is_some_and(|record| record.manifest == digest)
+    }
+
     /// The programs and files that only images of `dhow dev` refer to. A shared runtime is left for the next session.
     pub fn development_only(&self) -> BTreeSet<String> {
         let state = self.inner.state.lock();

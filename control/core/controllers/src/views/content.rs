@@ -3,13 +3,12 @@
 use crate::plan::names_from;
 use dhow_api::meta;
 use dhow_fleet::waves::ENABLED;
-use dhow_fleet::waves::config::{COPY_OF, Ledger};
+use dhow_fleet::waves::config::{COPY_OF, LEDGER_OF, Ledger};
 use dhow_state::Object;
 use serde_json::json;
 use std::sync::{Arc, OnceLock};
 
-/// The annotation of a ConfigMap that names the DaemonSet whose [`Ledger`] it has, and the key of that.
-pub(crate) const LEDGER_OF: &str = "dhow.dev/revisions-of";
+/// The key of a [`Ledger`] in its ConfigMap.
 pub(crate) const LEDGER: &str = "revisions.json";
 
 /// A ConfigMap. Nothing is parsed until it is needed.

@@ -17,6 +17,7 @@ mod leaders;
 mod node_groups;
 mod nodes;
 mod per_device;
+mod pinned_images;
 mod promises;
 mod quotas;
 mod replication;

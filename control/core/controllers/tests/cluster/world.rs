@@ -292,6 +292,12 @@ impl World {
         self.apply(Op::Put { key, value: tree.to_string().into(), expect, expires: None })
     }
 
+    /// Writes one of the control nodes' own records, which have no kind.
+    pub(crate) fn put_record(&mut self, resource: &str, tree: &Tree) {
+        let key = Key::new(resource, "", meta::name(tree));
+        self.apply(Op::Put { key, value: tree.to_string().into(), expect: Expect::Any, expires: None }).unwrap();
+    }
+
     fn remove(&mut self, key: &Key) -> Result<Option<Revision>, WriteFault> {
         self.apply(Op::Delete { key: key.clone(), expect: Expect::Present, last: None })
     }

@@ -2,7 +2,7 @@
 
 use crate::snapshot::{Snapshot, condition};
 use dhow_api::selector::LabelSelector;
-use dhow_api::{Tree, meta};
+use dhow_api::{Tree, images, meta};
 use dhow_fleet::waves::{KIND, agents};
 use dhow_fleet::{Failure, Phase, Progress, REQUEST_ANNOTATION, Report, Request, Unable, Version, predates_reports};
 use dhow_types::ColdSort as _;
@@ -44,20 +44,35 @@ pub struct Application {
     pub name: String,
     /// The images of its containers.
     pub version: String,
+    /// The digests of those that its node has pulled, by their names.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub digests: BTreeMap<String, String>,
     /// True if it is ready and its work does not fail.
     pub healthy: bool,
 }
 
 impl Application {
+    /// Returns its images, each with the start of its digest.
+    pub fn exact_version(&self) -> String {
+        let exact = |image: &str| match self.digests.get(image).filter(|_| images::is_pinnable(image)) {
+            Some(digest) => format!("{image}@{}", images::short(digest)),
+            None => image.to_owned(),
+        };
+        self.version.split('+').map(exact).collect::<Vec<String>>().join("+")
+    }
+
     pub(super) fn by_node(cluster: &Snapshot) -> BTreeMap<String, Vec<Self>> {
         let mut all = BTreeMap::<String, Vec<Self>>::new();
         for set in cluster.all("DaemonSet") {
             for view in cluster.observed.pods_of(set).into_iter().filter(|pod| pod.is_active()) {
                 let pod = view.object().tree();
-                let images = meta::list(&pod, "spec.containers").iter().map(|container| meta::text(container, "image"));
+                let names = meta::list(&pod, "spec.containers").iter().map(|container| meta::text(container, "image"));
                 all.entry(meta::text(&pod, "spec.nodeName").to_owned()).or_default().push(Self {
                     name: format!("{}/{}", meta::namespace(set), meta::name(set)),
-                    version: images.collect::<Vec<&str>>().join("+"),
+                    version: names.collect::<Vec<&str>>().join("+"),
+                    digests: images::pulled(&pod)
+                        .map(|(image, digest)| (image.to_owned(), digest.to_owned()))
+                        .collect(),
                     healthy: view.is_ready() && dhow_health::work::of_pod(&pod).is_none(),
                 });
             }

@@ -17,6 +17,7 @@ pub(super) mod pods;
 mod policy;
 mod quota;
 mod reporter;
+pub(super) mod revisions;
 pub(super) mod volumes;
 pub(super) mod waves;
 
@@ -73,7 +74,8 @@ const ADMISSION: &[Plugin] = &[
     Plugin { resources: &["pods"], default: classes::set_runtime, ..NOTHING },
     Plugin { resources: &["pods"], default: limits::fill, admit: limits::admit_pod, ..NOTHING },
     Plugin { resources: &["pods"], default: defaults::limit_memory, ..NOTHING },
-    Plugin { resources: &["pods"], admit: images::admit, ..NOTHING },
+    Plugin { resources: &["pods"], default: revisions::keep_pins, admit: images::admit, ..NOTHING },
+    Plugin { resources: &dhow_api::references::RESOURCES, admit: revisions::admit_change, ..NOTHING },
     Plugin { resources: &["pods"], admit: pods::size::admit, ..NOTHING },
     Plugin { resources: &["pods"], admit: limits::admit_resize, ..NOTHING },
     Plugin { resources: &["persistentvolumeclaims"], admit: limits::admit_claim, ..NOTHING },
@@ -169,7 +171,7 @@ const RESERVED_RESOURCES: [&str; 8] = [
     super::claims::CLAIMS,
     "certificates.dhow.dev",
     "clusters.dhow.dev",
-    "images.dhow.dev",
+    dhow_api::images::RECORDS,
 ];
 
 /// A definition with such a name would serve those records as its objects, and delete them when it is deleted.

@@ -28,7 +28,7 @@ fn plan_deletion(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, options: &Delet
     let old = existing(ctx, kind, name)?;
     check_preconditions(kind, name, &old, options)?;
     let old_tree = if kind.is_custom() { tree_of(kind, &old) } else { old.tree() };
-    admission::waves::check_deletion(ctx, kind, &old_tree)?;
+    admission::revisions::check_deletion(ctx, kind, &old_tree)?;
     consult::delete(ctx, served, &old_tree, options)?;
     let mut new = old_tree.clone();
     set_propagation_finalizers(&mut new, options.propagation.or_else(|| usual_propagation(kind, &old_tree)));

@@ -69,7 +69,13 @@ const COLUMNS: Column<Row>[] = [
     grow: true,
     minor: true,
     cell: ({ online, applications = [] }) => {
-      const label = visible(applications.map(({ version }) => version).join("; "));
+      const versions = applications.map(({ version, digests = {} }) =>
+        version
+          .split("+")
+          .map((image) => (digests[image] && !image.includes("@") ? `${image}@${digests[image].slice(0, 19)}` : image))
+          .join("+"),
+      );
+      const label = visible(versions.join("; "));
       const tone = applications.every(({ healthy }) => healthy) ? "ok" : "bad";
       return label && <Status health={{ tone: online ? tone : "idle", label }} />;
     },

@@ -122,7 +122,11 @@ fn site_row(site: &Site, now: Time) -> [String; 7] {
     let counted = |versions: &BTreeMap<String, usize>| {
         versions.iter().map(|(version, nodes)| format!("{version} ({nodes})")).collect::<Vec<String>>().join(", ")
     };
-    let applications = site.applications.iter().map(|(name, versions)| format!("{name}: {}", counted(versions)));
+    let mut exact = BTreeMap::<&str, BTreeMap<String, usize>>::new();
+    for application in site.nodes.iter().flat_map(|node| &node.applications) {
+        *exact.entry(&application.name).or_default().entry(application.exact_version()).or_default() += 1;
+    }
+    let applications = exact.iter().map(|(name, versions)| format!("{name}: {}", counted(versions)));
     [
         site.name.clone(),
         format!("{}/{}", site.online, site.nodes.len()),
@@ -138,7 +142,7 @@ fn node_row(site: &Site, node: &Node, now: Time) -> [String; 9] {
     let is_down = |it: &Application| node.online && !it.healthy;
     let applications = node.applications.iter();
     let applications = applications
-        .map(|it| format!("{}: {}{}", it.name, it.version, if is_down(it) { " (not healthy)" } else { "" }));
+        .map(|it| format!("{}: {}{}", it.name, it.exact_version(), if is_down(it) { " (not healthy)" } else { "" }));
     [
         node.name.clone(),
         site.name.clone(),

@@ -2,10 +2,11 @@
 //!
 //! `manage` creates missing Pods and deletes surplus ones, `update` replaces outdated Pods, `template` builds the Pod
 //! for a node, `prefetch` has new images fetched first, `waves` limits an update to some Sites, `config` keeps each
-//! revision's configuration for that, `chooser` and `per_device` give each node its objects, and `status` computes the status.
+//! revision's configuration for that, `images` pins its images, `chooser` and `per_device` give each node its objects, and `status` computes the status.
 
 mod chooser;
 mod config;
+mod images;
 mod manage;
 mod per_device;
 mod prefetch;
@@ -33,6 +34,7 @@ use dhow_fleet::waves::config::template_of;
 use dhow_fleet::waves::{Record, Settings, Status};
 use dhow_state::{Key, Object};
 use dhow_types::{ColdSort as _, Time};
+use images::Pinned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use waves::Waves;
@@ -64,7 +66,7 @@ fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     config::wake_users(cache, seen, wake);
     let rules = |node: &Arc<Node>| (node.taints.clone(), Arc::clone(&node.object.index.labels), node.ready);
     let (old, new) = seen.views::<Node>();
-    if old.map(rules) != new.map(rules) || seen.is(resource::SITES) {
+    if old.map(rules) != new.map(rules) || seen.is(resource::SITES) || seen.is(dhow_api::images::RECORDS) {
         cache.everywhere::<DaemonSet>().for_each(|set| wake(set.object.key.clone()));
     }
 }
@@ -106,6 +108,8 @@ struct Round<'a> {
     /// The revision of each Pod, by its UID, if that is not just its template's hash. Empty if it is not known.
     revisions: BTreeMap<&'a str, String>,
     waves: Option<Waves<'a>>,
+    /// Empty without waves.
+    pinned: Pinned<'a>,
 }
 
 /// The nodes on which a round starts pods, and the pods that it stops.
@@ -144,7 +148,9 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     if !plan.writes.is_empty() && ctx.history.failures < REFUSALS_MAX {
         return plan;
     }
-    if let Some(stored) = stored {
+    if let Some(mut stored) = stored {
+        round.pinned = round.find_digests(&history, &stored.record);
+        stored.warnings.extend(round.image_warnings());
         round.identify(&choosers, &stored.record);
         round.plan_waves(&tree, stored, &choosers, &mut plan);
     }
@@ -159,6 +165,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     round.follow_devices(&choosers, &mut changes);
     round.prefetch(choosers.present(), &mut changes, &mut plan);
     round.carry_out(&changes, &choosers, history.present.created, &mut plan);
+    round.record_digests(&history, &mut plan);
     round.create_claims(&history, &mut plan);
     if plan.writes.is_empty() {
         plan.cost_us = pods::cost_us(round.spots.len());
@@ -227,7 +234,21 @@ impl<'a> Round<'a> {
             && meta::annotation(&set.object.metadata(), PREFETCH) != Some("false");
         let images = prefetch::images(&template["spec"]);
         let (revision, marks, revisions) = (hash.to_owned(), BTreeMap::new(), BTreeMap::new());
-        Self { ctx, set, hash, generation, spots, desired, images, prefetches, revision, marks, revisions, waves: None }
+        Self {
+            ctx,
+            set,
+            hash,
+            generation,
+            spots,
+            desired,
+            images,
+            prefetches,
+            revision,
+            marks,
+            revisions,
+            waves: None,
+            pinned: Pinned::default(),
+        }
     }
 
     fn read_marks(&mut self) {
@@ -296,6 +317,7 @@ impl<'a> Round<'a> {
             let mut pod = pods::from_template(&self.set.object, &template);
             meta::set_name(&mut pod, &names.next(&prefix));
             template::bind_to(&mut pod, node);
+            self.pinned.apply(&mut pod);
             code_wait::permit(&mut pod, self.allowance(node, Some(begun)), self.ctx.now);
             pods::create(&self.set.object, pod, plan);
         }
@@ -303,6 +325,7 @@ impl<'a> Round<'a> {
             let mut pod =
                 prefetch::request(&self.set.object, &choosers.present().template_for(node), (self.hash, node));
             meta::set_name(&mut pod, &names.next(&format!("{prefix}prefetch-")));
+            self.pinned.apply(&mut pod);
             // Nodes prefetch at the same time, so their waits do not add up.
             code_wait::permit(&mut pod, self.allowance(node, None), self.ctx.now);
             pods::create(&self.set.object, pod, plan);

@@ -6,7 +6,7 @@ use crate::io::{Propagation, Write};
 use crate::plan::{Ctx, Plan, delete};
 use crate::views::{REVISION_HASH, Revision, Template, controller_ref, resource, revision_data};
 use dhow_api::selector::LabelSelector;
-use dhow_api::{Tree, meta};
+use dhow_api::{Tree, images, meta};
 use dhow_state::{Key, Object};
 use dhow_types::ColdSort;
 use serde_json::json;
@@ -84,6 +84,8 @@ fn create(ctx: &Ctx<'_>, owner: &Owner<'_>, number: i64, plan: &mut Plan) {
             "ownerReferences": [controller_ref(object)]},
         "data": revision_data(template), "revision": number,
     });
+    // The owner's annotations must not choose the revision's images.
+    images::set_pins(&mut tree, &images::Pins::new());
     for label in [REVISION_HASH, HASH] {
         meta::set_label(&mut tree, label, &hash);
     }

@@ -1,13 +1,11 @@
 //! Admission of the settings of rollouts in waves: AgentUpdates, the annotations of DaemonSets, the windows of Sites.
 
 use super::Attributes;
+use crate::write::Part;
 use crate::write::by_node::is_reserved;
-use crate::write::{Context, Part};
 use dhow_api::field::Faults;
-use dhow_api::kinds::Kind;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta, site};
-use dhow_fleet::waves::config::COPY_OF;
 use dhow_fleet::waves::{self, Controls, Settings, Window, agents};
 use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
 use dhow_state::Key;
@@ -22,24 +20,6 @@ pub(super) fn withdraw_approval(attributes: &Attributes<'_>, new: &mut Tree, _: 
         annotations.retain(|key, _| key != waves::APPROVED);
     }
     Ok(())
-}
-
-/// Keeps users from deleting a DaemonSet's copy of a ConfigMap or Secret, whose content may exist nowhere else.
-pub(crate) fn check_deletion(ctx: &Context<'_>, kind: &Kind, object: &Tree) -> Result<(), ApiError> {
-    let original = meta::annotation(object, COPY_OF).filter(|_| ctx.user.is_some());
-    let Some((original, owner)) = original.and_then(|it| Some((it, meta::controller_of(object)?))) else {
-        return Ok(());
-    };
-    let set = ctx.view.get(&Key::new("daemonsets.apps", meta::namespace(object), owner.name.as_str()));
-    let is_kept = set.is_some_and(|set| set.index.uid == owner.uid && !set.index.deleting);
-    if !is_kept || !dhow_api::references::RESOURCES.contains(&kind.resource().as_str()) {
-        return Ok(());
-    }
-    let why = format!(
-        "DaemonSet `{}` keeps this copy for as long as one of its revisions needs it: change `{original}` instead",
-        owner.name
-    );
-    Err(ApiError::refused(&kind.resource(), meta::name(object), &why))
 }
 
 /// Returns the labels by which an AgentUpdate selects nodes.

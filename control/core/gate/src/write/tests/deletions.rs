@@ -50,6 +50,7 @@ fn only_the_cluster_deletes_the_copies_of_a_daemon_set() {
     for (resource, uid, annotation, is_user, is_refused) in [
         ("configmaps", meta::uid(&set), "dhow.dev/copy-of", true, true),
         ("secrets", meta::uid(&set), "dhow.dev/copy-of", true, true),
+        ("configmaps", meta::uid(&set), "dhow.dev/revisions-of", true, true),
         ("configmaps", meta::uid(&set), "dhow.dev/copy-of", false, false),
         ("configmaps", meta::uid(&set), "example.com/other", true, false),
         ("configmaps", "an-earlier-set", "dhow.dev/copy-of", true, false),
@@ -59,9 +60,40 @@ fn only_the_cluster_deletes_the_copies_of_a_daemon_set() {
         let metadata = json!({"generateName": "c-", "annotations": {annotation: "c"}, "ownerReferences": [owner]});
         let copy = cluster.create(resource, json!({"metadata": metadata})).unwrap();
         cluster.user = is_user.then(|| user.clone());
+        for (change, is_content) in [
+            (json!({"data": {"a": "YQ=="}}), true),
+            (json!({"immutable": true}), true),
+            (json!({"metadata": {"annotations": {"example.com/note": "a"}, "labels": {"a": "b"}}}), false),
+            (json!({"metadata": {"ownerReferences": null}}), true),
+            (json!({"metadata": {"annotations": {annotation: null}}}), true),
+        ] {
+            let code = cluster.merge(resource, meta::name(&copy), change.clone()).err().map(|it| it.code);
+            assert_eq!(code, (is_refused && is_content).then_some(403), "{resource} {uid} {annotation} {change}");
+        }
         let code = cluster.delete(resource, meta::name(&copy), &DeleteOptions::default()).err().map(|it| it.code);
         assert_eq!(code, is_refused.then_some(403), "{resource} {uid} {annotation} {is_user}");
         cluster.user = None;
+    }
+}
+
+#[test]
+fn only_the_controller_of_daemon_sets_pins_images() {
+    let pins = |digit: &str| json!({dhow_api::images::PINNED: format!("till:1@sha256:{}", digit.repeat(64))});
+    let user = User { name: "ann".into(), groups: Vec::new(), ..super::nodes::agent("n1") };
+    for (kind, is_user, is_kept) in [("DaemonSet", false, true), ("DaemonSet", true, false), ("Job", false, false)] {
+        let mut cluster = Cluster::new();
+        let mut new = pod("p");
+        new["metadata"]["annotations"] = pins("1");
+        new["metadata"]["ownerReferences"] =
+            json!([{"apiVersion": "apps/v1", "kind": kind, "name": "till", "uid": "1", "controller": true}]);
+        cluster.user = is_user.then(|| user.clone());
+        let created = dhow_api::images::pins(&cluster.create("pods", new).unwrap());
+        assert_eq!(created.len(), usize::from(is_kept), "{kind} {is_user}");
+        cluster.user = Some(user.clone());
+        for annotations in [pins("2"), json!(null)] {
+            let changed = cluster.merge("pods", "p", json!({"metadata": {"annotations": annotations}})).unwrap();
+            assert_eq!(dhow_api::images::pins(&changed), created, "{kind} {is_user}");
+        }
     }
 }
 

@@ -10,12 +10,12 @@ use crate::events::Note;
 use crate::io::{Propagation, Write};
 use crate::plan::{Plan, Planned, delete, names_from};
 use crate::views::{
-    ConfigMap, Content, DaemonSet, LEDGER, LEDGER_OF, Pod, REVISION_HASH, Revision, Secret, controller_ref, resource,
+    ConfigMap, Content, DaemonSet, LEDGER, Pod, REVISION_HASH, Revision, Secret, controller_ref, resource,
 };
 use dhow_api::kinds::per_device;
 use dhow_api::references::{self, RESOURCES};
 use dhow_api::{Tree, meta};
-use dhow_fleet::waves::config::{COPY_OF, Choice, Input, Ledger, Original, Pins, template_of};
+use dhow_fleet::waves::config::{COPY_OF, Choice, Input, LEDGER_OF, Ledger, Original, Pins, template_of};
 use dhow_fleet::waves::{Status, UNDONE};
 use dhow_state::Key;
 use serde_json::json;

@@ -75,9 +75,10 @@ impl<'a> Round<'a> {
             node.is_some_and(|node| self.ctx.cache.profile_of(node).is_some() && node.supports(PREFETCH_FEATURE))
         };
         let old = spot.pods.iter().find(|pod| !pod.deleting() && !self.is_present(pod));
-        self.prefetches
-            && spot.fit != Fit::Never
-            && old.is_some_and(|old| can_prefetch() && !self.images.is_subset(&images(&old.object.part("spec"))))
+        let lacks_image = |old: &Pod| {
+            !self.images.is_subset(&images(&old.object.part("spec"))) || self.pinned.has_new(self.hash, old)
+        };
+        self.prefetches && spot.fit != Fit::Never && old.is_some_and(|old| can_prefetch() && lacks_image(old))
     }
 }
 

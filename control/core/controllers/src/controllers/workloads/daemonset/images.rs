@@ -1,0 +1,180 @@
+//! Pins the images of a set with waves, so that a revision stays the same programs when their tags move.
+//!
+//! A ControllerRevision records the digests of its template, and each Pod repeats them for its agent. A Pod's spec keeps
+//! the tag: a changed image would restart its container, and earlier agents would not find it in their caches offline.
+
+use super::{BURST_MAX, Round, prefetch};
+use crate::controllers::workloads::history::History;
+use crate::io::Write;
+use crate::plan::Plan;
+use crate::views::{Pod, REVISION_HASH, Revision};
+use dhow_api::images::{self, PINNED, Pins, RECORDS};
+use dhow_api::site::PREFETCH;
+use dhow_api::{Tree, meta};
+use dhow_fleet::waves::config::template_of;
+use dhow_fleet::waves::{Record, most_common};
+use dhow_state::Key;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The images of each template that new Pods or an undo can get, by its hash.
+#[derive(Default)]
+pub(super) struct Pinned<'a>(BTreeMap<&'a str, TemplateImages>);
+
+struct TemplateImages {
+    /// The images that are named by a tag.
+    names: BTreeSet<String>,
+    /// The digests that are known so far.
+    pins: Pins,
+}
+
+impl Pinned<'_> {
+    /// Gives a new Pod or a request to prefetch the digests of its template, and no others.
+    pub(super) fn apply(&self, pod: &mut Tree) {
+        let hash = meta::label(pod, REVISION_HASH).or(meta::label(pod, PREFETCH)).unwrap_or_default();
+        images::set_pins(pod, self.of(hash).unwrap_or(&Pins::new()));
+    }
+
+    /// Returns whether a template has a digest that a Pod lacks.
+    pub(super) fn has_new(&self, hash: &str, pod: &Pod) -> bool {
+        self.of(hash).is_some_and(|pins| {
+            let own = images::pins(&pod.object.metadata());
+            pins.iter().any(|(image, digest)| own.get(image).is_some_and(|own| own != digest))
+        })
+    }
+
+    fn of(&self, hash: &str) -> Option<&Pins> {
+        self.0.get(hash).map(|template| &template.pins)
+    }
+}
+
+impl<'a> Round<'a> {
+    /// Finds the digests of the templates in a record. An abandoned template has none, so its tags count again if it returns.
+    pub(super) fn find_digests(&self, history: &History<'a>, record: &Record) -> Pinned<'a> {
+        let names = record.completed.iter().chain(record.held.values());
+        let kept: BTreeSet<&str> = names.map(|name| template_of(name)).chain([self.hash]).collect();
+        let mut pinned = BTreeMap::new();
+        for revision in history.revisions.iter().copied() {
+            let hash = hash_of(revision);
+            if !kept.contains(hash) {
+                continue;
+            }
+            let mut names = prefetch::images(&revision.template_tree()["spec"]);
+            names.retain(|image| images::is_pinnable(image));
+            let mut pins = images::pins(&revision.object.metadata());
+            pins.retain(|image, _| names.contains(image));
+            let missing: Vec<&String> = names.iter().filter(|image| !pins.contains_key(*image)).collect();
+            if !missing.is_empty() {
+                let of_pods: Vec<Pins> = self.pods_of(hash).map(|pod| digests_of(pod)).collect();
+                for image in missing {
+                    let in_use = most_common(of_pods.iter().filter_map(|pins| pins.get(image)).map(String::as_str));
+                    let digest = in_use.map(str::to_owned).or_else(|| self.tagged(image).filter(|_| hash == self.hash));
+                    pins.extend(digest.map(|digest| (image.clone(), digest)));
+                }
+            }
+            pinned.insert(hash, TemplateImages { names, pins });
+        }
+        Pinned(pinned)
+    }
+
+    /// Records the digests in the revisions, and in the Pods that began without them. Such a Pod keeps what it runs.
+    pub(super) fn record_digests(&self, history: &History<'a>, plan: &mut Plan) {
+        let mut writes = Vec::new();
+        let mut is_unpinning = false;
+        for revision in &history.revisions {
+            let hash = hash_of(revision);
+            let stored = images::pins(&revision.object.metadata());
+            let template = self.pinned.0.get(hash);
+            if let Some(template) = template.filter(|it| !it.pins.is_empty()) {
+                writes.extend(self.pods_of(hash).filter_map(|pod| completed(pod, template)));
+            } else if self.waves.is_none() && !stored.is_empty() {
+                let pods = self.pods_of(hash).filter(|pod| meta::annotation(&pod.object.metadata(), PINNED).is_some());
+                writes.extend(pods.map(|pod| with_pins(pod.object.tree(), &Pins::new())));
+                is_unpinning = !writes.is_empty();
+            }
+            let pins = template.map(|it| it.pins.clone()).unwrap_or_default();
+            // A revision's pins are the reason to look at its Pods, so they go last.
+            if pins != stored && !is_unpinning {
+                plan.write(with_pins(revision.object.tree(), &pins));
+            }
+        }
+        writes.into_iter().take(BURST_MAX).for_each(|write| plan.write(write));
+    }
+
+    /// Describes a tag of the present template that has moved, and a node that runs another image than its revision.
+    pub(super) fn image_warnings(&self) -> impl Iterator<Item = String> {
+        let moved = self.pinned.of(self.hash).into_iter().flatten().find_map(|(image, digest)| {
+            let tagged = self.tagged(image).filter(|tagged| tagged != digest)?;
+            Some(format!(
+                "The tag {image} now names {}, but Pods keep {}. Roll the new image out with `dhow rollout restart`.",
+                images::short(&tagged),
+                images::short(digest)
+            ))
+        });
+        let mut pods = self.spots.iter().flat_map(|spot| spot.pods.iter().map(|pod| (spot.name, pod)));
+        let stray = pods.find_map(|(node, pod)| {
+            let pins = self.pinned.of(pod.label(REVISION_HASH)?).filter(|pins| may_stray(pod, pins))?;
+            let status = pod.object.only("status");
+            let differs = |(image, digest): &(&str, &str)| pins.get(*image).is_some_and(|pinned| pinned != digest);
+            let (image, digest) = images::pulled(&status).find(differs)?;
+            Some(format!(
+                "Node {node} runs {image} as {}, not as its revision's {}. Delete Pod {}, and update the node's agent if \
+                 it is older than 0.7.",
+                images::short(digest),
+                images::short(&pins[image]),
+                pod.object.key.name
+            ))
+        });
+        moved.into_iter().chain(stray)
+    }
+
+    /// Returns the Pods of a template, and its requests to prefetch.
+    fn pods_of<'b>(&'b self, hash: &'b str) -> impl Iterator<Item = &'a Arc<Pod>> + 'b {
+        let pods = self.spots.iter().flat_map(|spot| spot.pods.iter().chain(&spot.requests)).copied();
+        pods.filter(move |pod| !pod.deleting() && pod.label(REVISION_HASH).or(pod.label(PREFETCH)) == Some(hash))
+    }
+
+    /// Returns the digest that an image's tag names in the cluster's registry. Only nodes can ask other registries.
+    fn tagged(&self, image: &str) -> Option<String> {
+        let host = image.split_once('/').filter(|(first, _)| first.contains(['.', ':']) || *first == "localhost");
+        let (repository, tag) = image.split_once(':').unwrap_or((image, "latest"));
+        let key = Key::new(RECORDS, "", images::record_name(repository, tag));
+        let record = self.ctx.cache.object(&key).filter(|_| host.is_none())?;
+        record.part("spec.digest").as_str().map(str::to_owned)
+    }
+}
+
+/// Returns the digests that a Pod was given or, failing that, has pulled.
+fn digests_of(pod: &Pod) -> Pins {
+    let status = pod.object.only("status");
+    let mut digests: Pins = images::pulled(&status).map(|(image, it)| (image.to_owned(), it.to_owned())).collect();
+    digests.extend(images::pins(&pod.object.metadata()));
+    digests
+}
+
+/// Returns the write that gives a Pod the pins that it lacks.
+fn completed(pod: &Pod, template: &TemplateImages) -> Option<Write> {
+    let own = images::pins(&pod.object.metadata());
+    if template.pins.keys().all(|image| own.contains_key(image)) {
+        return None;
+    }
+    let mut pins = template.pins.clone();
+    pins.extend(digests_of(pod).into_iter().filter(|(image, _)| template.names.contains(image)));
+    Some(with_pins(pod.object.tree(), &pins))
+}
+
+/// Checks, without parsing it, whether the status of a Pod has a digest that is not pinned.
+fn may_stray(pod: &Pod, pins: &Pins) -> bool {
+    let status = std::str::from_utf8(pod.object.text("status").unwrap_or_default()).unwrap_or_default();
+    let mut digests = status.match_indices("sha256:").map(|(at, _)| &status[at..]);
+    !pins.is_empty() && !pod.deleting() && digests.any(|rest| !pins.values().any(|digest| rest.starts_with(digest)))
+}
+
+fn with_pins(mut tree: Tree, pins: &Pins) -> Write {
+    images::set_pins(&mut tree, pins);
+    Write::Update { tree }
+}
+
+fn hash_of(revision: &Revision) -> &str {
+    revision.object.index.label(REVISION_HASH).unwrap_or_default()
+}
