@@ -20,7 +20,7 @@ use crate::field::{Fault, quote};
 use crate::protobuf::go_duration;
 use crate::schema::{FieldType, META, Schema, Type, table};
 use crate::status::ApiError;
-use crate::{Tree, key_order};
+use crate::{Tree, full};
 
 pub(crate) use normal::is_empty;
 
@@ -334,7 +334,7 @@ fn set_kind(tree: &mut Tree, expected: &'static Type) -> Result<(), ApiError> {
         };
         if absent {
             // In front, where readers look for it.
-            key_order::insert_first(map, key, value.into());
+            full::insert_first(map, key, value.into());
         }
     }
     let found = |key: &str| map.get(key).and_then(Tree::as_str);

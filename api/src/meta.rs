@@ -6,7 +6,7 @@
 use dhow_types::Time;
 use serde_json::Map;
 
-use crate::{Tree, key_order};
+use crate::{Tree, full};
 
 static NO_ITEMS: Vec<Tree> = Vec::new();
 
@@ -137,7 +137,7 @@ pub fn remove(tree: &mut Tree, path: &str) -> Option<Tree> {
         Some((parent, field)) => (at_mut(tree, parent)?, field),
         None => (tree, path),
     };
-    key_order::remove(parent.as_object_mut()?, field)
+    full::remove(parent.as_object_mut()?, field)
 }
 
 /// The tree as a map; anything else becomes an empty map first.

@@ -20,7 +20,7 @@ use serde_json::{Map, json};
 
 use crate::kinds::{Kind, Kinds};
 use crate::schema::{self, Field, FieldType, ListType, META, Type, table};
-use crate::{Tree, key_order};
+use crate::{Tree, full};
 
 mod custom;
 mod paths;
@@ -242,7 +242,7 @@ impl Schemas<'_> {
         let mut property = self.value(&field.ty, true);
         let Tree::Object(map) = &mut property else { return property };
         if let Some(words) = self.describe(owner, field) {
-            key_order::insert_first(map, "description", words.into());
+            full::insert_first(map, "description", words.into());
         }
         if let Some(default) = &field.default {
             map.insert("default".to_owned(), default.clone());
@@ -329,7 +329,7 @@ impl Schemas<'_> {
             },
         };
         if let (Some(words), Tree::Object(map)) = (self.descriptions.get(name, ""), &mut schema) {
-            key_order::insert_first(map, "description", words.into());
+            full::insert_first(map, "description", words.into());
         }
         schema
     }

@@ -5,7 +5,7 @@ use serde_json::Map;
 
 use crate::decode::kind_of;
 use crate::status::ApiError;
-use crate::{Tree, key_order};
+use crate::{Tree, full};
 
 mod strategic;
 mod three_way;
@@ -91,7 +91,7 @@ fn apply(tree: &mut Tree, op: &Map<String, Tree>, carried: &mut usize) -> Option
 /// Takes the size of a value from what may be carried, unless it is too much or would stand too deep.
 fn carry(value: &Tree, depth: usize, carried: &mut usize) -> Option<()> {
     // A value without text takes its place in memory too.
-    *carried += VALUE_BYTES + value.as_str().or_else(|| Some(value.as_number()?.as_str())).map_or(0, str::len);
+    *carried += VALUE_BYTES + value.as_str().map_or(0, str::len) + value.as_number().map_or(0, full::text_bytes);
     if *carried > CARRIED_BYTES_MAX || depth > DEPTH_MAX {
         return None;
     }
@@ -169,7 +169,7 @@ fn add(tree: &mut Tree, path: &[String], value: Tree) -> Option<()> {
 fn remove(tree: &mut Tree, path: &[String]) -> Option<Tree> {
     let (last, parents) = path.split_last()?;
     match find(tree, parents)? {
-        Tree::Object(map) => key_order::remove(map, last),
+        Tree::Object(map) => full::remove(map, last),
         Tree::Array(list) => {
             let at = position(last, list.len())?;
             (at < list.len()).then(|| list.remove(at))
@@ -193,7 +193,7 @@ fn merge_into(tree: &mut Tree, patch: &Tree, depth: usize) {
     let map = crate::meta::map_of(tree);
     for (key, value) in patch {
         if value.is_null() {
-            key_order::remove(map, key);
+            full::remove(map, key);
         } else {
             merge_into(map.entry(key.as_str()).or_insert(Tree::Null), value, depth + 1);
         }

@@ -14,7 +14,7 @@ use serde_json::{Map, Number};
 
 use crate::decode::{is_empty, is_former_version};
 use crate::schema::{Alternative, Field, FieldType, META, Type, table};
-use crate::{Tree, key_order};
+use crate::{Tree, full};
 
 mod write;
 pub(crate) use write::Writer;
@@ -185,7 +185,7 @@ fn envelope(bytes: &[u8], expected: Option<&Type>, depth: usize) -> Result<Tree,
     let mut map = read_message(raw, found, depth)?;
     for (key, text) in [("kind", kind), ("apiVersion", api_version)] {
         if !text.is_empty() {
-            key_order::insert_first(&mut map, key, text.into());
+            full::insert_first(&mut map, key, text.into());
         }
     }
     Ok(Tree::Object(map))

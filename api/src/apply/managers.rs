@@ -12,7 +12,7 @@ use super::walk::{self, Difference, Shape};
 use crate::decode::{self, Whole};
 use crate::kinds::{Conversions, Kind, Subresource};
 use crate::status::ApiError;
-use crate::{Tree, key_order, meta, validate};
+use crate::{Tree, full, meta, validate};
 
 const MANAGED_FIELDS: &str = "metadata.managedFields";
 /// What a client-side apply leaves behind: the configuration as its author wrote it.
@@ -468,13 +468,13 @@ fn last_applied(kind: &Kind, live: &Tree) -> Set {
 /// Writes what was applied where a client-side apply looks for it, so that both ways can be mixed.
 fn remember_applied(tree: &mut Tree, mut config: Tree) {
     if let Some(annotations) = meta::at_mut(&mut config, "metadata.annotations").and_then(Tree::as_object_mut) {
-        key_order::remove(annotations, LAST_APPLIED);
+        full::remove(annotations, LAST_APPLIED);
     }
     meta::set_annotation(tree, LAST_APPLIED, &format!("{config}\n"));
     let bytes: usize = meta::annotations(tree).map(|(key, value)| key.len() + value.len()).sum();
     if bytes > validate::ANNOTATIONS_BYTES_MAX
         && let Some(annotations) = meta::at_mut(tree, "metadata.annotations").and_then(Tree::as_object_mut)
     {
-        key_order::remove(annotations, LAST_APPLIED);
+        full::remove(annotations, LAST_APPLIED);
     }
 }

@@ -13,7 +13,7 @@ use serde_json::Map;
 
 use crate::schema::{FieldType, Type, table};
 use crate::status::{ApiError, Reason};
-use crate::{Tree, key_order};
+use crate::{Tree, full};
 
 pub(super) const PATCH: &str = "$patch";
 pub(super) const RETAIN_KEYS: &str = "$retainKeys";
@@ -128,7 +128,7 @@ fn merge_map(mut old: Object, patch: &Object, shape: Shape) -> Result<Object, Ap
 
 fn merge_field(old: &mut Object, key: &str, value: &Tree, shape: Shape) -> Result<(), ApiError> {
     if value.is_null() {
-        key_order::remove(old, key);
+        full::remove(old, key);
         return Ok(());
     }
     let field = shape.field(key);
@@ -188,7 +188,7 @@ fn merge_ordered(old: &mut Object, patch: &Object, field: &str, order: &Tree, sh
     let Some(order) = list(Some(order))? else { return Err(bad()) };
     let (there, change) = (list(old.get(field))?, list(patch.get(field))?);
     if patch.get(field).is_some_and(Tree::is_null) {
-        key_order::remove(old, field);
+        full::remove(old, field);
         return Ok(());
     }
     let lens = [Some(&order), there.as_ref(), change.as_ref()].map(|list| list.map_or(0, Vec::len));

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use crate::decode::{self, Validation};
-use crate::{Tree, key_order, meta};
+use crate::{Tree, full, meta};
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
@@ -120,7 +120,7 @@ pub(super) fn from_v2(tree: &mut Tree) {
 pub(super) fn to_v2(tree: &mut Tree) {
     let mut taken = |name: &str| {
         let text = meta::annotation(tree, name)?.to_owned();
-        key_order::remove(meta::map_of(tree.get_mut("metadata")?.get_mut("annotations")?), name);
+        full::remove(meta::map_of(tree.get_mut("metadata")?.get_mut("annotations")?), name);
         serde_json::from_str::<Tree>(&text).ok()
     };
     let [metrics, current, behavior, conditions] = [METRICS, CURRENT, BEHAVIOR, CONDITIONS].map(&mut taken);

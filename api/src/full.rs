@@ -1,6 +1,6 @@
-//! The operations on maps that `serde_json` has only when it keeps the order of keys; see the feature `full`.
+//! The operations that `serde_json` has only with the feature `full`, each with its equivalent without it.
 
-use serde_json::Map;
+use serde_json::{Map, Number};
 
 use crate::Tree;
 
@@ -18,4 +18,12 @@ pub(crate) fn insert_first(map: &mut Map<String, Tree>, key: &str, value: Tree) 
         feature = "full" => map.shift_insert(0, key.to_owned(), value),
         _ => map.insert(key.to_owned(), value),
     };
+}
+
+/// Returns the length of a number's text.
+pub(crate) fn text_bytes(number: &Number) -> usize {
+    cfg_select! {
+        feature = "full" => number.as_str().len(),
+        _ => number.to_string().len(),
+    }
 }
