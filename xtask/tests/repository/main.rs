@@ -3,6 +3,7 @@
 mod ci;
 mod data_level;
 mod docs;
+mod embedding;
 mod features;
 mod layers;
 mod modules;

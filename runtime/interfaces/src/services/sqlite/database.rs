@@ -1,6 +1,6 @@
 //! Opens a database and runs statements on it.
 //!
-//! This uses SQLite's C API, because `rusqlite` panics on names that are not UTF-8, which a corrupt file can contain.
+//! Names in a corrupt file need not be UTF-8.
 
 mod commands;
 mod damage;
