@@ -172,6 +172,8 @@ struct Containers {
     all: BTreeMap<u64, Container>,
     /// The CPU accounts of those that are not dormant. Periodic work visits only these.
     awake: BTreeMap<u64, Arc<Cpu>>,
+    /// Set by [`Engine::close`].
+    is_closed: bool,
 }
 
 impl Engine {
@@ -375,11 +377,30 @@ impl Engine {
         }
     }
 
+    /// Kills all containers, also those that start later, and drops `held` when they have ended. It needs no runtime.
+    pub fn close(&self, held: Box<dyn Send>) {
+        let mut containers = self.inner.containers.lock();
+        containers.is_closed = true;
+        let running: Vec<Container> = containers.all.values().cloned().collect();
+        drop(containers);
+        running.iter().for_each(Container::kill);
+        let engine = self.clone();
+        self.runtime().spawn(dhow_tasks::boxed(async move {
+            engine.shutdown().await;
+            drop(held);
+        }));
+    }
+
     pub(crate) fn register(&self, container: Container) -> u64 {
         let id = self.inner.next_id.fetch_add(1, Ordering::Relaxed);
         let mut containers = self.inner.containers.lock();
         containers.awake.insert(id, container.cpu().clone());
-        containers.all.insert(id, container);
+        containers.all.insert(id, container.clone());
+        let is_closed = containers.is_closed;
+        drop(containers);
+        if is_closed {
+            container.kill();
+        }
         id
     }
 
