@@ -12,7 +12,7 @@ cargo build --release --locked --target wasm32-wasip2 --workspace --exclude posi
 cargo build --release --locked --target wasm32-wasip1 -p posix -p spin_module -p tool
 p1=${CARGO_TARGET_DIR:-target}/wasm32-wasip1/release
 p2=${CARGO_TARGET_DIR:-target}/wasm32-wasip2/release
-for name in async_stores brokers brokers3 chain forward hoard hoard_http http3 idle ledger mqtt mqtt3 outbound service3 spin_stores spin_variables sql5 sql7 stores subscriber tls3 tool tool3; do
+for name in async_stores brokers brokers3 chain forward hoard hoard_http http3 idle ledger mqtt mqtt3 outbound service3 spin_stores spin_variables sql5 sql7 stores subscriber tls3 tool tool3 typed typed3; do
     cp "$p2/$name.wasm" .
 done
 cp "$p2/http_guest.wasm" http.wasm
