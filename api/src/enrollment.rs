@@ -1,11 +1,16 @@
 //! The labels and taints that a join token or an approval gives to a node.
 
+pub mod approval;
+pub mod refusal;
 pub mod request;
 
 use crate::{Tree, meta, validate};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
+
+/// The label with the name under which a device was approved, such as its serial number.
+pub const DEVICE_LABEL: &str = "dhow.dev/device";
 
 /// Maximum labels of a token, and maximum taints. The node's record holds them, and every request searches that.
 const ENTRIES_MAX: usize = 32;
@@ -72,6 +77,7 @@ impl Enrollment {
     /// Returns what the successor of a Node inherits: all but what describes its machine or its state.
     pub fn of_node(node: &Tree) -> Self {
         let labels = meta::texts(node, "metadata.labels").filter(|(key, _)| !AGENT_LABELS.contains(key));
+        let labels = labels.filter(|(key, _)| *key != DEVICE_LABEL);
         let taints =
             meta::list(node, "spec.taints").iter().filter(|it| !meta::text(it, "key").starts_with(STATE_TAINTS));
         Self {
@@ -83,13 +89,28 @@ impl Enrollment {
     /// Adds labels and taints, in place of those with the same keys, and validates the result.
     pub fn extend(&mut self, other: &Self) -> Result<(), EnrollmentError> {
         self.labels.extend(other.labels.clone());
+        // The cluster adds this label, so it does not count toward the limit.
+        let device = self.labels.remove_entry(DEVICE_LABEL);
         self.taints.retain(|own| !other.taints.iter().any(|taint| is_same(taint, own)));
         let labels: Vec<String> = self.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();
         let taint =
             |it: &Tree| format!("{}={}:{}", meta::text(it, "key"), meta::text(it, "value"), meta::text(it, "effect"));
         let taints: Vec<String> = self.taints.iter().chain(&other.taints).map(taint).collect();
         *self = Self::parse(&labels.join(","), &taints.join(","))?;
+        self.labels.extend(device);
         Ok(())
+    }
+
+    /// Returns the name under which the device was approved.
+    pub fn device(&self) -> Option<&str> {
+        self.labels.get(DEVICE_LABEL).map(String::as_str)
+    }
+
+    /// Records the name under which the device is approved, unless it is too long for a label.
+    pub fn set_device(&mut self, device: &str) {
+        if check(DEVICE_LABEL, device).is_ok() {
+            self.labels.insert(DEVICE_LABEL.to_owned(), device.to_owned());
+        }
     }
 
     /// Gives a new Node the labels and taints, in place of those with the same keys.

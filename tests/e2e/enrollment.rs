@@ -1,5 +1,7 @@
 //! Tests that devices from one disk image wait without rights, get their names, and take over a dead device's place.
 
+mod refusals;
+
 use crate::harness::{eventually, launcher, own_address, text};
 use crate::members::Member;
 use dhow_testing::CommandExt as _;

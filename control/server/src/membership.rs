@@ -3,6 +3,7 @@
 pub(crate) mod addresses;
 pub(crate) mod admit;
 pub(crate) mod agents;
+pub(crate) mod devices;
 pub(crate) mod directory;
 pub(crate) mod encryption;
 pub(crate) mod follow;

@@ -100,6 +100,12 @@ impl Connection {
         self.0.organizations.iter().any(|one| one == organization)
     }
 
+    /// The description in the peer's verified certificate, if it has one.
+    pub fn description(&self) -> Option<String> {
+        let chain = self.0.connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+        dhow_pki::description_of(chain.first()?)
+    }
+
     /// The key in the peer's verified certificate.
     pub fn key(&self) -> &KeyId {
         &self.0.key

@@ -4,7 +4,7 @@
 //!
 //! | key | value |
 //! |---|---|
-//! | `range` | the Pod ranges |
+//! | `range` | the Pod ranges. Without them, as after a revocation, the node does not start offline |
 //! | `pod/<uid>`, `initialized/<uid>` | a Pod; a mark that its init containers have completed |
 //! | `object/<namespace><path>`, `secret/<namespace>/<name>` | a source of volumes or variables; `null` if it does not exist |
 //! | `route/`, `route-configmap/`, `route-secret/` | Ingresses, Gateways and what they refer to |
@@ -97,6 +97,8 @@ pub(crate) struct LastKnown {
     journal: Journal,
     key: Option<SealKey>,
     changes: Mutex<Changes>,
+    /// Keeps an older batch from being written after a newer one.
+    writing: Mutex<()>,
     /// Starts the next write at once.
     hurry: Notify,
     has_earlier_state: bool,
@@ -132,6 +134,7 @@ impl LastKnown {
             journal,
             key,
             changes: Mutex::new(Changes { unconfirmed, ..Changes::default() }),
+            writing: Mutex::default(),
             hurry: Notify::new(),
             contact: watch::Sender::default(),
             ready: watch::Sender::default(),
@@ -253,19 +256,35 @@ impl LastKnown {
     }
 
     pub(crate) fn put_range(&self, cidr: &str) {
-        self.contact.send_modify(|contact| contact.registered = true);
-        self.put_object(RANGE.to_owned(), &Tree::from(cidr));
+        // Within the lock, so that a revocation cannot come between the check and the change.
+        self.contact.send_modify(|contact| {
+            contact.registered = true;
+            if !contact.revoked {
+                self.put_object(RANGE.to_owned(), &Tree::from(cidr));
+            }
+        });
     }
 
     pub(crate) fn put_pod(&self, uid: &str, pod: &Arc<Pod>) {
         self.changes.lock().unconfirmed.remove(&format!("{INITIALIZED}{uid}"));
         self.put(format!("{PODS}{uid}"), Record::Pod(pod.clone()));
+        if pod.metadata.deletion_timestamp.is_some() {
+            self.hurry_deletion();
+        }
     }
 
     pub(crate) fn remove_pod(&self, uid: &Uid) {
         self.remove(&format!("{PODS}{uid}"));
         self.remove_initialized(uid);
         self.changes.lock().may_have_unused = true;
+        self.hurry_deletion();
+    }
+
+    /// An edge node saves a deletion at once. After a power cut, it would run the Pod for as long as it is offline.
+    fn hurry_deletion(&self) {
+        if self.is_edge() {
+            self.hurry.notify_one();
+        }
     }
 
     /// Marks a Pod's init containers as completed, on an edge node only: the mark costs a sync of the file system.
@@ -325,6 +344,7 @@ impl LastKnown {
 
     /// Writes the pending changes, which stay pending if that fails. Blocks.
     fn write(&self) -> io::Result<()> {
+        let _writing = self.writing.lock();
         let pending = self.changes.lock().pending.clone();
         // The mark must not reach the disk before the files that the init containers wrote.
         if with_prefix(&pending, INITIALIZED).any(|(_, (_, record))| !matches!(record, Record::Removed)) {

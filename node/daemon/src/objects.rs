@@ -8,11 +8,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_agent::env::{ClaimedVolume, Entries, Objects, References};
 use dhow_api::Tree;
+use dhow_api::enrollment::refusal::Refusal;
 use dhow_client::{Client, ClientError};
 use dhow_tasks::Shares;
 use dhow_types::Chain;
 use serde::de::DeserializeOwned;
 
+use crate::cluster::refusal_of;
 use crate::last_known::sources::{Source, volume_name};
 use crate::last_known::{LastKnown, content};
 use crate::set_up_memory::{Reserved, SetUpMemory};
@@ -120,6 +122,7 @@ impl ObjectReader {
             Some(saved) => match tokio::time::timeout(DISCONNECTED_WAIT, &mut request).await {
                 // A revoked node loses its links too, and must not make up for that with its saved Secrets.
                 Ok(Err(err)) if !err.is(401) && !err.is(403) => return Ok(saved),
+                Ok(Err(err)) if refusal_of(&err) == Some(Refusal::Unknown) => return Ok(saved),
                 Ok(response) => response,
                 Err(_) if self.is_disconnected() => return Ok(saved),
                 Err(_) => request.await,

@@ -21,6 +21,7 @@ mod pods;
 mod quick_code;
 mod redundancy;
 mod references;
+mod refusals;
 mod replacements;
 mod restores;
 mod scaling;
@@ -48,9 +49,10 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 26] = [
+const RULES: [fn(&Snapshot, &mut Findings); 27] = [
     control::check,
     nodes::check,
+    refusals::check,
     storage::check,
     per_device::check,
     pods::check,

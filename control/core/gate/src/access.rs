@@ -4,6 +4,7 @@ pub mod authorize;
 mod bucket;
 pub mod certificates;
 pub mod defaults;
+pub mod devices;
 pub mod hardening;
 pub mod impersonation;
 pub(crate) mod ingress;

@@ -45,5 +45,5 @@ pub mod write;
 
 pub use access::authorize::{authorize, authorize_request};
 pub use access::user::User;
-pub use access::{authorize, certificates, impersonation, keys, oidc, rbac, review, token, user};
+pub use access::{authorize, certificates, devices, impersonation, keys, oidc, rbac, review, token, user};
 pub use request::{Query, RequestInfo, ResourceRequest, Target, Verb};

@@ -31,7 +31,10 @@ pub(super) fn describe(objects: &[Arc<Object>]) -> Vec<String> {
         _ => names.iter().map(String::as_str).collect::<Vec<_>>().join(", "),
     };
     vec![
-        format!("admitted nodes: {}; and every node that joined after the backup", list(&(&nodes - &removed))),
+        format!(
+            "admitted nodes: {}; and every node that joined after the backup without an approval",
+            list(&(&nodes - &removed))
+        ),
         format!("join tokens: {}", list(&tokens)),
         format!("still revoked: nodes: {}; certificates: {}", list(&removed), list(&revoked)),
         "warning: all other revocations are undone: repeat each `dhow node remove`, `dhow token remove` and `dhow \
@@ -54,22 +57,22 @@ mod tests {
             let value = json!({"metadata": {"name": name}}).to_string().into();
             Op::Put { key: Key::new(resource, namespace, name), value, expect: Expect::Any, expires: None }
         };
+        let mut state = State::new(HistoryMax::default());
         let ops = vec![
-            keys::assign("deleted", &key),
+            keys::assign("deleted", &key, &state),
             object("nodes", "", "unrecorded"),
-            keys::revoke_node("stuck"),
+            keys::revoke_node("stuck", &state),
             object("nodes", "", "stuck"),
             object("secrets", "kube-system", "bootstrap-token-abcdef"),
             object("secrets", "default", "bootstrap-token-nobody"),
             keys::revoke_user("jane", Default::default()),
             keys::revoke_key(&key, "joe"),
         ];
-        let mut state = State::new(HistoryMax::default());
         state.apply(1, &Txn { ops }).unwrap();
         assert_eq!(
             describe(&state.iter().cloned().collect::<Vec<_>>())[..3],
             [
-                "admitted nodes: deleted, unrecorded; and every node that joined after the backup",
+                "admitted nodes: deleted, unrecorded; and every node that joined after the backup without an approval",
                 "join tokens: abcdef",
                 "still revoked: nodes: stuck; certificates: jane (by name), joe (key abababababab)",
             ]

@@ -16,7 +16,7 @@ use dhow_gate::keys::{self, Credential};
 use dhow_gate::write::View;
 use dhow_health::restore::UNCONFIRMED;
 use dhow_pki::token::{NODE_LABELS, NODE_NAME, NODE_TAINTS, PROOF_KEY, SINGLE_USE, USAGE_PENDING};
-use dhow_pki::{KEY_ANNOTATION, KeyId, PkiError, San};
+use dhow_pki::{KeyId, PkiError, San};
 use dhow_state::{Expect, Key, Object, Op, Txn};
 use serde_json::json;
 use std::sync::Arc;
@@ -126,13 +126,13 @@ pub(crate) fn prove_ca(membership: &Membership, id: &str, nonce: &str) -> Result
 async fn enroll(store: &Store, user: &User, name: &str, key: &KeyId) -> Result<(), ApiError> {
     let (spend_token, enrollment) = check_token(store, user, name, key)?;
     if let Some(node) = replaced_node(store, user, name) {
-        let ops = spend_token.into_iter().chain(take_over(&node, key, &enrollment)?).collect();
+        let ops = spend_token.into_iter().chain(take_over(store, &node, key, &enrollment)?).collect();
         let changed = || ApiError::unavailable(format!("the node `{name}` or the token has just changed: try again"));
         let written = store.write_raw(Txn { ops }).await;
         return written.map(drop).map_err(|error| if error.code == 409 { changed() } else { error });
     }
     check_free(store, name)?;
-    let ops = spend_token.into_iter().chain([keys::enroll(name, key, &enrollment)]).collect();
+    let ops = spend_token.into_iter().chain([keys::enroll(name, key, &enrollment, &store.view())]).collect();
     // Only the token has a precondition: another node has just used it.
     let used = |error: ApiError| if error.code == 409 { ApiError::unauthorized() } else { error };
     store.write_raw(Txn { ops }).await.map(drop).map_err(used)
@@ -156,15 +156,10 @@ fn may_replace(token: &Tree, node: &Tree, restored_ms: u64) -> bool {
 }
 
 /// Returns the writes that give a Node to another key. It keeps its labels and taints, and gets those of the token.
-fn take_over(node: &Object, key: &KeyId, of_token: &Enrollment) -> Result<[Op; 2], ApiError> {
-    let mut tree = node.tree();
-    let mut enrollment = Enrollment::of_node(&tree);
+fn take_over(store: &Store, node: &Object, key: &KeyId, of_token: &Enrollment) -> Result<[Op; 2], ApiError> {
+    let mut enrollment = Enrollment::of_node(&node.tree());
     enrollment.extend(of_token).map_err(|error| ApiError::bad_request(format!("the node would have an {error}")))?;
-    enrollment.apply(&mut tree);
-    meta::set_annotation(&mut tree, KEY_ANNOTATION, key.as_str());
-    let value = tree.to_string().into();
-    let put = Op::Put { key: node.key.clone(), value, expect: Expect::At(node.revision), expires: None };
-    Ok([put, keys::enroll(&node.key.name, key, &enrollment)])
+    Ok([keys::hand_over(node, key, &enrollment), keys::enroll(&node.key.name, key, &enrollment, &store.view())])
 }
 
 /// Refuses a token that is for another name. Returns the writes that spend a single-use token, and its labels and taints.

@@ -41,11 +41,12 @@ pub(crate) async fn revoke_node(membership: &Membership, name: &str) -> Result<A
     for attempt in 1.. {
         let unlist = Op::Delete { key: certificate.clone(), expect: Expect::Present, last: None };
         let announce = keys::announce_revocation(name, &store.view());
-        let ops = [Some(keys::revoke_node(name)), announce, exists(&certificate).then_some(unlist)];
+        let revoke = keys::revoke_node(name, &store.view());
+        let ops = [Some(revoke.clone()), announce, exists(&certificate).then_some(unlist)];
         match store.write_raw(Txn { ops: ops.into_iter().flatten().collect() }).await {
             // The node must not hold off its revocation by writing its Node without a pause.
             Err(error) if error.code == 409 && attempt < ATTEMPTS_MAX => {
-                store.write_raw(Txn::one(keys::revoke_node(name))).await?;
+                store.write_raw(Txn::one(revoke)).await?;
             }
             written => {
                 written?;

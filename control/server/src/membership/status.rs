@@ -158,6 +158,7 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
         "members": rows,
         "lastBackup": last_backup,
         "hardeningProblems": hardening::problems(membership, &members, &told),
+        "refusedMachines": dhow_gate::devices::refused(&membership.store.view(), crate::clock::now()),
     })
 }
 

@@ -16,6 +16,7 @@ use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
 use dhow_gate::User;
 use dhow_gate::certificates::{self, REQUESTS};
+use dhow_gate::devices;
 use dhow_gate::keys::{self, Credential, KeyStatus};
 use dhow_gate::write::View;
 use dhow_pki::{KeyId, SigningRequest};
@@ -39,16 +40,20 @@ pub(super) async fn join(membership: &Membership, user: &User, body: &Tree) -> R
     }
     let key = SigningRequest::parse(pem.as_bytes()).map_err(|error| invalid_request(&error))?.key;
     let name = request::name_for(device, key.as_str());
-    let stored = store.view().get(&Key::new(REQUESTS, "", name.as_str()));
-    let Some(stored) = stored else {
+    let read = || store.view().get(&Key::new(REQUESTS, "", name.as_str()));
+    if read().is_none() {
         create(membership, user, &name, pem).await?;
-        tracing::info!(request = name, "a device waits for `dhow node approve`");
-        return Ok(wait(&name, "it waits for approval"));
-    };
+        tracing::info!(request = name, "a device asks to join");
+    }
+    let is_own =
+        |tree: &Tree| tree["spec"]["signerName"] == SIGNER && certificates::read(tree).is_ok_and(|it| it.key == key);
+    if let Some(stored) = read().filter(|stored| stored.text("status").is_none() && is_own(&stored.tree())) {
+        use_approval(membership, &stored, device).await?;
+    }
+    let Some(stored) = read() else { return Ok(wait(&name, "it waits for approval")) };
     let tree = stored.tree();
-    let is_own = tree["spec"]["signerName"] == SIGNER && certificates::read(&tree).is_ok_and(|it| it.key == key);
     Ok(match Assignment::of(&tree) {
-        _ if !is_own => wait(&name, "another request has its name"),
+        _ if !is_own(&tree) => wait(&name, "another request has its name"),
         None if request::is_waiting(&tree) => wait(&name, "it waits for approval"),
         None => wait(&name, "it was denied, and is repeated in an hour"),
         Some(assignment) => match admit(membership, user, (&stored, tree), &assignment, (pem, &key)).await {
@@ -98,6 +103,21 @@ async fn create(membership: &Membership, user: &User, name: &str, pem: &str) -> 
     }
 }
 
+/// Moves a device's approval in advance, if it has one, into its waiting request. Of two machines, only one gets it.
+async fn use_approval(membership: &Membership, stored: &Object, device: &str) -> Result<(), ApiError> {
+    let store = &membership.store;
+    let Some((approval, spend)) = devices::approval_for(device, &store.view(), now()) else { return Ok(()) };
+    let mut tree = approval.assignment.approve(&stored.tree());
+    // The request is deleted some time after this.
+    tree["status"]["conditions"][0]["lastUpdateTime"] = now().to_rfc3339().into();
+    let value = tree.to_string().into();
+    let put = Op::Put { key: stored.key.clone(), value, expect: Expect::At(stored.revision), expires: None };
+    match store.write_raw(Txn { ops: vec![spend, put] }).await {
+        Err(error) if error.code != 409 => Err(error),
+        _ => Ok(()),
+    }
+}
+
 /// Gives the assigned name to the device's key, and returns its certificate. An approval does that only once.
 async fn admit(
     membership: &Membership,
@@ -118,13 +138,18 @@ async fn admit(
     let secret = auth::token_id(user).and_then(|id| store.view().get(&auth::token_key(id)));
     let mut all = agents::enrollment_of(&secret.ok_or_else(ApiError::unauthorized)?.tree())?;
     all.extend(enrollment).map_err(|error| ApiError::bad_request(format!("the approval has an {error}")))?;
+    let device = request::device_of(&tree).to_owned();
+    all.set_device(&device);
     let description = (all != Enrollment::default()).then(|| json!(all).to_string());
     let names = agents::server_names(membership, name, &[]);
     let certificate =
         membership.certs.sign_node((name, description), &names, pem).map_err(|it| invalid_request(&it))?;
     meta::set(&mut tree, "status.certificate", STANDARD.encode(&certificate));
     let (value, expect) = (tree.to_string().into(), Expect::At(stored.revision));
-    let ops = vec![Op::Put { key: stored.key.clone(), value, expect, expires: None }, keys::enroll(name, key, &all)];
+    let mut ops = vec![Op::Put { key: stored.key.clone(), value, expect, expires: None }];
+    ops.push(keys::enroll(name, key, &all, &store.view()));
+    // An approval in advance that is left over would admit a second machine.
+    ops.extend(devices::approval_for(&device, &store.view(), now()).map(|(_, spend)| spend));
     store.write_raw(Txn { ops }).await?;
     tracing::info!(node = name, request = &*stored.key.name, %key, "signed an approved device's certificate");
     certs::record(store, &certificate, name).await;

@@ -1,8 +1,10 @@
 //! Checks that a certificate's key is still that of its holder, and tells connections when it is revoked.
 //! The rules are in [`dhow_gate::keys`].
 
+use crate::clock::now;
 use crate::store::Store;
 use dhow_api::status::ApiError;
+use dhow_gate::devices;
 use dhow_gate::keys::{self, Credential, Holder, KeyStatus};
 use dhow_pki::{KeyId, PkiError};
 use dhow_state::Txn;
@@ -72,13 +74,15 @@ impl Holders {
             // The holder may have joined through a member that is ahead of this one.
             self.store.barrier().await?;
             let local = self.unrecorded_local_node(credential);
-            let op = match (credential.status(&self.store.view()), local) {
+            let status = credential.status(&self.store.view());
+            let ops = match (status, local) {
                 (KeyStatus::Current, _) => return Ok(()),
-                (_, Some(node)) => keys::assign(node, &credential.key),
-                (KeyStatus::Unrecorded(op), None) => op,
-                (KeyStatus::Revoked, None) => return Err(credential.refusal(&self.store.view())),
+                (_, Some(node)) => Some(vec![keys::assign(node, &credential.key, &self.store.view())]),
+                (KeyStatus::Unrecorded(op), None) => Some(vec![op]),
+                (KeyStatus::Revoked, None) => devices::readmission(credential, &self.store.view(), now()),
             };
-            match self.store.write_raw(Txn::one(op)).await {
+            let Some(ops) = ops else { return Err(self.refuse(credential).await) };
+            match self.store.write_raw(Txn { ops }).await {
                 Err(error) if error.code == 409 => {}
                 Err(error) => return Err(error),
                 Ok(_) => {
@@ -90,6 +94,17 @@ impl Holders {
             }
         }
         Err(ApiError::unavailable("the record of this certificate's key is changing: try again"))
+    }
+
+    /// Returns the refusal, and records a refused machine for the status.
+    async fn refuse(&self, credential: &Credential) -> ApiError {
+        let refusal = credential.refusal(&self.store.view());
+        let Some(report) = devices::report(credential, &self.store.view(), now()) else { return refusal };
+        // A write that fails is repeated with the machine's next request.
+        if self.store.write_raw(Txn::one(report)).await.is_ok() {
+            tracing::warn!(key = %credential.key, why = refusal.message, "refused a machine");
+        }
+        refusal
     }
 
     fn unrecorded_local_node<'a>(&self, credential: &'a Credential) -> Option<&'a str> {

@@ -6,7 +6,7 @@ use crate::aggregation::{self, Aggregation};
 use crate::api::{feed, replication, statuses, volumes, workloads, write};
 use crate::backup;
 use crate::images::{self, compiled};
-use crate::membership::{agents, encryption, members, renewal, revocation, rotation};
+use crate::membership::{agents, devices, encryption, members, renewal, revocation, rotation};
 use crate::metrics::{namespaced, problems, prometheus};
 use crate::pki::certs;
 use crate::protocol::body::RequestBody;
@@ -124,6 +124,14 @@ async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBo
     let is_for_unused = head.uri.query() == Some("unused=true");
     match (&head.method, rest) {
         (&Method::POST, "join") => agents::join(&app.membership, user, body).await,
+        (&Method::GET, "devices") => devices::list(&app.store).await,
+        (&Method::POST, "devices") => devices::approve(&app.store, body).await,
+        (&Method::DELETE, _) if let Some(name) = rest.strip_prefix("devices/") => {
+            devices::withdraw(&app.store, name).await
+        }
+        (&Method::GET, _) if let Some(name) = rest.strip_prefix("nodes/") => {
+            devices::inheritance(&app.store, name).await
+        }
         (&Method::POST, "volumes") => volumes::mark_created(&app.admission, user, body).await,
         (&Method::POST, "volumes/replication") => replication::call(&app.store, &app.admission, user, body).await,
         (&Method::POST, "volumes/set-aside") => replication::order(&app.volumes().streams, body).await,

@@ -196,7 +196,8 @@ impl Nodes {
     /// Offers a node's connection for streams and relays its packets, until it ends or its key is revoked.
     async fn serve(&self, node: &str, id: u64, connection: &Connection, parts: LinkParts) {
         let LinkParts { holders, on_heartbeat, outage } = parts;
-        let credential = Credential::of_node(node, connection.key().clone());
+        let enrollment = connection.description().and_then(|text| serde_json::from_str(&text).ok());
+        let credential = Credential { enrollment, ..Credential::of_node(node, connection.key().clone()) };
         let revoked = holders.revocation(credential.clone());
         if let Err(error) = holders.check(&credential).await {
             return info!(node, why = error.message, "rejected a node's connection");

@@ -12,6 +12,7 @@ use dhow_agent::EventKind;
 use dhow_agent::capacity::PodCapacity;
 use dhow_agent::eviction::{Pressure, memory_reserve};
 use dhow_api::Tree;
+use dhow_api::enrollment::refusal::Refusal;
 use dhow_api::quantity::Quantity;
 use dhow_client::{Client, ClientError, Event, Method, PatchType, jitter, refusal, resource_path};
 use dhow_health::start::AGENT_STOPPED;
@@ -26,6 +27,7 @@ use tokio::sync::watch;
 
 use crate::address::both_addresses;
 use crate::cluster::disconnection::LastDisconnection;
+use crate::cluster::refusal_of;
 use crate::cluster::site::Site;
 use crate::counters::Counters;
 use crate::events::record_node_event;
@@ -281,9 +283,9 @@ impl Registration {
     }
 
     /// Keeps lease and status up to date until told to stop, and then records the stop. A deleted Node is not created
-    /// again: it would lack its cordon and taints.
-    pub(crate) async fn keep(mut self, stop: Stop) {
-        self.send_heartbeats(stop).await;
+    /// again: it would lack its cordon and taints. A node that a restore has lost registers again, with `cidrs`.
+    pub(crate) async fn keep(mut self, cidrs: &str, stop: Stop) {
+        self.send_heartbeats(cidrs, stop).await;
         if *self.ready.borrow() && *self.heard.borrow() {
             self.report_stop().await;
         }
@@ -303,7 +305,7 @@ impl Registration {
         }
     }
 
-    async fn send_heartbeats(&mut self, stop: Stop) {
+    async fn send_heartbeats(&mut self, cidrs: &str, stop: Stop) {
         let Some(mut reach) = stop.or(Reach::begin(self.links.clone())).await else { return };
         let mut since = Since::all(now());
         let mut status_at: Option<tokio::time::Instant> = None;
@@ -317,7 +319,15 @@ impl Registration {
         let mut former_standing = StoredNodeState::NotReady;
         // Until the watch agrees with the last status: the time of the next attempt to amend it.
         let (mut amend_retry, mut amend_at) = (AMEND_RETRY, None::<tokio::time::Instant>);
+        // The cluster's generation when it last had this Node.
+        let mut generation = *self.client.generation().borrow();
         loop {
+            // A restore has lost the Node, and nobody has deleted it.
+            let is_restored = generation < *self.client.generation().borrow();
+            if is_restored && *self.standing.borrow() == StoredNodeState::Unknown {
+                let Some(_ranges) = stop.or(self.register(Some(cidrs))).await else { return };
+                generation = *self.client.generation().borrow();
+            }
             if stop.or(self.wait_while_deleted()).await.is_none() {
                 return;
             }
@@ -414,6 +424,7 @@ impl Registration {
                         self.ready.send_replace(since.reachable);
                         status_at = Some(tokio::time::Instant::now());
                         images = changes;
+                        generation = *self.client.generation().borrow();
                     }
                     backoff.reset();
                     LEASE_EVERY
@@ -422,6 +433,10 @@ impl Registration {
                     self.note(Err(&err));
                     log_failure(&backoff, &err, "heartbeat");
                     status_at = None;
+                    let is_unknown = refusal_of(&err) == Some(Refusal::Unknown);
+                    if is_unknown && stop.or(self.register(Some(cidrs))).await.is_none() {
+                        return;
+                    }
                     jitter(backoff.next_delay())
                 }
             };
@@ -459,7 +474,9 @@ impl Registration {
     }
 
     async fn wait_while_deleted(&mut self) {
-        if *self.standing.borrow() != StoredNodeState::Unknown {
+        // The watch may not have shown a Node yet that was just registered again.
+        let exists = self.standing.wait_for(|standing| *standing != StoredNodeState::Unknown);
+        if tokio::time::timeout(AMEND_MIN, exists).await.is_ok_and(|found| found.is_ok()) {
             return;
         }
         tracing::error!(node = %self.node, "this node was deleted: restart its agent to register it again");

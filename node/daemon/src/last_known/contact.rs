@@ -24,6 +24,10 @@ pub(crate) struct Contact {
     pub(super) answered: bool,
     /// The node had a link to a control node, and has none now.
     cut_off: bool,
+    /// The cluster does not know the node's key. Until a person decides, the node works as it does offline.
+    unknown: bool,
+    /// The cluster has refused the node for good.
+    pub(super) revoked: bool,
 }
 
 impl Contact {
@@ -32,12 +36,12 @@ impl Contact {
     }
 
     pub(crate) fn is_disconnected(self) -> bool {
-        self.is_offline() || self.cut_off
+        self.is_offline() || self.cut_off || self.unknown
     }
 }
 
 impl LastKnown {
-    /// Follows the number of control links. A node that the cluster refuses does not start from its saved state.
+    /// Follows the number of control links. A refused node does not start from its saved state, unless it is unknown.
     ///
     /// Saved Pods may have been deleted or replaced, so only an edge node starts them beside a slow control node.
     pub(crate) async fn follow_links(
@@ -53,10 +57,11 @@ impl LastKnown {
             if !is_edge || is_linked() || is_registered() {
                 sleep(LISTS_WAIT.saturating_sub(CONTACT_WAIT)).await;
             }
-            while *refused.borrow() || !is_edge && is_linked() && is_registered() {
+            let is_refused = || *refused.borrow() && !self.contact.borrow().unknown;
+            while is_refused() || !is_edge && is_linked() && is_registered() {
                 sleep(LISTS_WAIT).await;
             }
-            self.contact.send_modify(|contact| contact.waited = self.has_earlier_state);
+            self.contact.send_modify(|contact| contact.waited = self.has_earlier_state && !contact.revoked);
             if self.is_offline() {
                 tracing::warn!("no control node is reachable: starting the last known Pods offline");
             }
@@ -70,6 +75,20 @@ impl LastKnown {
             }
         };
         tokio::join!(wait, follow);
+    }
+
+    pub(crate) fn set_unknown(&self, unknown: bool) {
+        self.contact.send_if_modified(|contact| std::mem::replace(&mut contact.unknown, unknown) != unknown);
+    }
+
+    /// Keeps later starts from running the saved Pods, until a control node has accepted the node again. Blocks.
+    pub(crate) fn revoke(&self) -> std::io::Result<()> {
+        self.contact.send_modify(|contact| {
+            contact.revoked = true;
+            contact.unknown = false;
+        });
+        self.remove(RANGE);
+        self.write()
     }
 
     pub(crate) fn contact(&self) -> watch::Receiver<Contact> {

@@ -73,7 +73,7 @@ fn secrets_are_encrypted_and_leave_the_disk_with_their_pod_their_key_or_the_flag
 }
 
 #[test]
-fn only_an_edge_node_marks_init_containers_and_their_next_start_hurries_the_write() {
+fn only_an_edge_node_marks_init_containers_and_hurries_their_next_start_and_a_deletion() {
     for (keep, is_edge) in [(KeepSecrets::No, false), (KeepSecrets::KeyInDataDir, true)] {
         let (dir, uid) = (tempfile::tempdir().unwrap(), Uid::new("a"));
         let known = open(dir.path(), &keep);
@@ -81,7 +81,15 @@ fn only_an_edge_node_marks_init_containers_and_their_next_start_hurries_the_writ
         assert_eq!(known.is_initialized(&uid), is_edge);
         known.reinitialize(&uid);
         assert!(!known.is_initialized(&uid));
-        assert_eq!(known.hurry.notified().now_or_never().is_some(), is_edge);
+        let is_hurried = || known.hurry.notified().now_or_never().is_some();
+        assert_eq!(is_hurried(), is_edge);
+        known.put_pod("a", &pod("a"));
+        assert!(!is_hurried());
+        let deleted = json!({"metadata": {"name": "a", "deletionTimestamp": "2026-01-01T00:00:00Z"}});
+        known.put_pod("a", &Arc::new(serde_json::from_value(deleted).unwrap()));
+        assert_eq!(is_hurried(), is_edge);
+        known.remove_pod(&uid);
+        assert_eq!(is_hurried(), is_edge);
     }
 }
 
@@ -94,6 +102,9 @@ async fn the_saved_state_is_used_after_a_wait_that_depends_on_the_contact() {
         (site, "linked", Some(10)),
         (site, "linked registered", Some(10)),
         (site, "refused", None),
+        (site, "refused unknown", Some(1)),
+        (site, "revoked", None),
+        (site, "revoked restarted", None),
         (plain, "secrets", Some(1)),
         (plain, "", Some(10)),
         (plain, "linked", Some(10)),
@@ -105,7 +116,16 @@ async fn the_saved_state_is_used_after_a_wait_that_depends_on_the_contact() {
         let dir = tempfile::tempdir().unwrap();
         fs::write(dir.path().join("last-known"), saved).unwrap();
         let keep = if case.contains("secrets") { KeepSecrets::KeyInDataDir } else { KeepSecrets::No };
-        let known = open(dir.path(), &keep);
+        let mut known = open(dir.path(), &keep);
+        known.set_unknown(case.contains("unknown"));
+        if case.contains("revoked") {
+            known.revoke().unwrap();
+            known.put_range("10.64.1.0/24");
+            known.write().unwrap();
+        }
+        if case.contains("restarted") {
+            known = open(dir.path(), &keep);
+        }
         // A slow start of the agent is not time in which a control node could have responded.
         tokio::time::advance(Duration::from_secs(30)).await;
         if case.contains("registered") {
@@ -118,6 +138,7 @@ async fn the_saved_state_is_used_after_a_wait_that_depends_on_the_contact() {
         assert_eq!(tokio::time::timeout(Duration::from_secs(60), waited).await.ok(), want, "{saved} {case}");
         assert_eq!(known.is_offline(), want.is_some());
         known.answered();
+        known.set_unknown(false);
         assert!(!known.is_disconnected());
         let had_link = links.send_replace(0) > 0;
         tokio::task::yield_now().await;

@@ -28,7 +28,7 @@ pub(crate) struct Args {
 enum Action {
     /// List the nodes, and the devices that wait to join
     List(Format),
-    /// Let a waiting device join, with a name and a Site or in the place of a dead node
+    /// Let a device join, with a name and a Site or in the place of a dead node
     Approve(approve::Args),
     /// Keep new Pods off a node
     Cordon {

@@ -7,6 +7,7 @@ use crate::fleet::{State, WantedVersions};
 use crate::report::{Problem, Ref, View};
 use crate::snapshot::{Snapshot, condition, message};
 use crate::text::{count, line, quoted, some};
+use dhow_api::enrollment::DEVICE_LABEL;
 use dhow_api::{Tree, meta, site};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -128,6 +129,9 @@ fn outage(cluster: &Snapshot, node: &Tree, closed_sites: &BTreeMap<&str, u64>) -
     };
     let name = quoted(meta::name(node));
     let remedy = match lost.is_some_and(|lost| lost["reason"] == dhow_health::restore::UNCONFIRMED) {
+        _ if lost.is_some() && meta::label(node, DEVICE_LABEL).is_some() => {
+            format!("give a spare its place with `dhow node approve DEVICE --replace {name}`")
+        }
         true => format!("join another with a token from `dhow token create --name {name} --once`"),
         false => format!("run `dhow node remove {name}`"),
     };
@@ -180,10 +184,15 @@ fn abnormal(condition: &Tree) -> Option<Fault> {
                 .stated_in(condition)
                 .next("Remove that cause on the node. Its agent retries, and its log has the details."),
         ),
+        "DuplicateIdentity" => (
+            "with a cloned machine".into(),
+            Problem::error("NodeCondition", "A clone of the node's machine is running")
+                .cause("Two agents use its key. Both run its Pods, and each has its own data in the volumes.")
+                .next("Stop the clone, and join it again with an empty data directory and a name of its own."),
+        ),
         _ => (
             format!("with {kind}={status}"),
             Problem::warning("NodeCondition", format!("The node reports {kind}={status}"))
-                .error_if(kind == "DuplicateIdentity")
                 .cause(format!("{kind}: {}", message(condition)))
                 .next("Read the node's events and its agent's log."),
         ),

@@ -42,6 +42,26 @@ any abnormal condition of a node is shown:
           - {type: DiskPressure, status: "False"}
   codes: [NodeCondition]
   says: [UDP is blocked, it has stopped]
+a cloned machine is named as one:
+  Node: [{spec: *range, status: {conditions: [*ready, {type: DuplicateIdentity, status: "True", message: from 192.0.2.7}]}}]
+  codes: [NodeCondition]
+  says: [A clone of the node's machine, from 192.0.2.7]
+a dead device is replaced, not removed:
+  Node: [{metadata: {labels: {dhow.dev/device: sn1}}, spec: *range, status: {conditions: [{type: Ready, status: Unknown}]}}]
+  codes: [NodeNotReady]
+  says: ["`dhow node approve DEVICE --replace x`"]
+  omits: node remove
+each refused machine is reported:
+  control:
+    leader: {}
+    refusedMachines:
+      - {node: x, device: sn1, key: aa, reason: NodeUnknown, since: &early "2026-01-01T11:00:00Z", lastSeen: *early}
+      - {node: y, device: sn2, key: bb, reason: NodeUnknown, since: *early, lastSeen: *early}
+      - {node: x, device: sn3, key: cc, reason: NodeReplaced, since: *early, lastSeen: *early}
+      - {node: z, device: sn4, key: dd, reason: NodeRemoved, since: *early, lastSeen: "2026-01-01T11:55:00Z"}
+  Node: [{spec: *range, status: {conditions: [*ready]}}]
+  codes: [MachineUnknown, MachineUnknown, MachineReplaced, MachineRemoved]
+  says: ["`dhow node approve sn1.aa --replace x`", "`dhow node approve sn2.bb`", told to stop, may still run its Pods]
 a ready node has no link, and is too new:
   Node: [{spec: *range, status: {conditions: [*ready], nodeInfo: {kubeletVersion: v1.36.0+dhow.0.10.0}}}]
   traffic: {missing: [x]}

@@ -4,20 +4,21 @@
 //!
 //! | record | lists | written |
 //! |---|---|---|
-//! | [`NODE_KEYS`], by node name | the keys that authenticate as the node; the labels and taints of its token | when it joins; emptied by `dhow node remove` |
+//! | [`NODE_KEYS`], by node name | the keys that authenticate as the node; the labels and taints of its token; its latest revoked keys | when it joins; emptied by `dhow node remove` |
 //! | [`MEMBERS`], by member ID | the key of the control node | when it joins; deleted with the member |
 //! | [`REVOKED_KEYS`], by key | the key of a user or administrator | by `dhow certificate revoke`; for a witness, when it is removed or the cluster is hardened |
 //! | [`REVOKED_KEYS`], by `user:NAME` | the time up to which the user's certificates are revoked, and the exceptions | by `dhow certificate revoke --name` |
 //!
 //! Earlier releases recorded no keys, and a restore forgets the nodes that joined after its backup. The first key that
 //! connects under such a name becomes its key. A node's record therefore outlives its Node: without it, a replaced key
-//! would count as the first.
+//! would count as the first. A device that needed an approval needs one again ([`super::devices`]).
 
 use super::authorize::MEMBERS;
 use super::certificates::BACKDATED_MS;
 use super::user::{MASTERS, User};
 use crate::view::View;
-use dhow_api::enrollment::Enrollment;
+use dhow_api::enrollment::refusal::Refusal;
+use dhow_api::enrollment::{DEVICE_LABEL, Enrollment};
 use dhow_api::status::{ApiError, Reason};
 use dhow_api::{Tree, meta};
 use dhow_pki::{CLOCK_SKEW_MS, KEY_ANNOTATION, KeyId, NO_KEY};
@@ -45,6 +46,8 @@ pub const REVOKED_ADMINISTRATOR: &str = "this certificate belongs to a witness t
 /// Maximum keys of a node. It has one, plus those of approved CertificateSigningRequests; a client that rotates its key
 /// needs two at a time. Beyond the limit, the oldest is revoked.
 const NODE_KEYS_MAX: usize = 8;
+/// Maximum revoked keys that a node's record remembers. A machine with an older one counts as unknown.
+const REVOKED_KEYS_MAX: usize = 16;
 /// Maximum certificates that a user gets in the minutes after a revocation by name. Beyond it, the oldest is revoked.
 const EXCEPTIONS_MAX: usize = 64;
 /// Maximum size of the labels and taints in a certificate, which every handshake carries. Larger ones are left out.
@@ -101,7 +104,7 @@ impl Credential {
     /// The record of the credential's key. A user's status also depends on other records of that resource.
     pub fn record(&self) -> Key {
         match &self.holder {
-            Holder::Node(name) => Key::new(NODE_KEYS, "", name.as_str()),
+            Holder::Node(name) => node_key(name),
             Holder::Member(id) => Key::new(MEMBERS, "", id.to_string()),
             Holder::User { .. } => Key::new(REVOKED_KEYS, "", self.key.as_str()),
         }
@@ -110,17 +113,16 @@ impl Credential {
     /// Compares the key with the holder's record.
     pub fn status(&self, view: &dyn View) -> KeyStatus {
         match (&self.holder, view.get(&self.record())) {
-            (Holder::Node(name), None) => {
-                KeyStatus::Unrecorded(put_node(name, &[json!(self.key)], self.enrollment.as_ref(), Expect::Absent))
+            (Holder::Node(name), None) if self.enrollment.as_ref().and_then(Enrollment::device).is_none() => {
+                let tree = node_record(name, &[json!(self.key)], self.enrollment.as_ref(), view);
+                KeyStatus::Unrecorded(put(self.record(), &tree, Expect::Absent))
             }
             (Holder::Node(name), Some(record)) if self.is_in(&record, "spec.keys") => match &self.enrollment {
-                // A link has recorded the key, or an earlier release has.
-                Some(enrollment) if record.text("spec.enrollment").is_none() => KeyStatus::Unrecorded(put_node(
-                    name,
-                    &keys_in(&record),
-                    Some(enrollment),
-                    Expect::At(record.revision),
-                )),
+                // An earlier release has recorded the key.
+                Some(enrollment) if record.text("spec.enrollment").is_none() => {
+                    let tree = node_record(name, &keys_in(&record), Some(enrollment), view);
+                    KeyStatus::Unrecorded(put(self.record(), &tree, Expect::At(record.revision)))
+                }
                 _ => KeyStatus::Current,
             },
             (Holder::Member(_), Some(record)) if self.is_in(&record, "spec.key") => KeyStatus::Current,
@@ -175,14 +177,7 @@ impl Credential {
     /// The response to a request with a revoked credential.
     pub fn refusal(&self, view: &dyn View) -> ApiError {
         let message = match &self.holder {
-            Holder::Node(name) => {
-                // An agent exits when it reads the first reason.
-                let why = if is_removed(name, view) { "the node was removed" } else { "another machine has its name" };
-                format!(
-                    "this certificate of node `{name}` is revoked, because {why}: to rejoin, delete `identity` in the \
-                     agent's data directory and start it with a new token"
-                )
-            }
+            Holder::Node(name) => return refusal_of(name, &self.key, view).unwrap_or(Refusal::Unknown).error(name),
             Holder::Member(id) => {
                 format!("control node {id} was removed: to rejoin, use a token from `dhow member add`")
             }
@@ -195,30 +190,82 @@ impl Credential {
     }
 }
 
+/// Returns the reason why a key is not among a node's recorded keys, unless it is.
+pub(super) fn refusal_of(node: &str, key: &KeyId, view: &dyn View) -> Option<Refusal> {
+    let Some(record) = view.get(&node_key(node)) else { return Some(Refusal::Unknown) };
+    let spec = record.part("spec");
+    let keys = meta::list(&spec, "keys");
+    let revoked = meta::list(&spec, "revoked");
+    let key = json!(key);
+    match (keys.is_empty(), revoked.contains(&key)) {
+        _ if keys.contains(&key) => None,
+        (true, true) => Some(Refusal::Removed),
+        // A removal that names no key is for every key: the store knew none, or an earlier release wrote it.
+        (true, false) if revoked.is_empty() => Some(Refusal::Removed),
+        (false, true) => Some(Refusal::Replaced),
+        (_, false) => Some(Refusal::Unknown),
+    }
+}
+
 /// Makes `key` the only key of a node.
-pub fn assign(node: &str, key: &KeyId) -> Op {
-    put_node(node, &[json!(key)], None, Expect::Any)
+pub fn assign(node: &str, key: &KeyId, view: &dyn View) -> Op {
+    enroll(node, key, &Enrollment::default(), view)
 }
 
 /// Makes `key` the only key of a node that joins, and records the labels and taints of its token.
-pub fn enroll(node: &str, key: &KeyId, enrollment: &Enrollment) -> Op {
-    put_node(node, &[json!(key)], Some(enrollment).filter(|it| **it != Enrollment::default()), Expect::Any)
+pub fn enroll(node: &str, key: &KeyId, enrollment: &Enrollment, view: &dyn View) -> Op {
+    let enrollment = Some(enrollment).filter(|it| **it != Enrollment::default());
+    put(node_key(node), &node_record(node, &[json!(key)], enrollment, view), Expect::Any)
+}
+
+/// Gives a Node the key, labels and taints of the machine that takes it over.
+pub fn hand_over(node: &Object, key: &KeyId, enrollment: &Enrollment) -> Op {
+    let mut tree = node.tree();
+    if let Some(Tree::Object(labels)) = meta::at_mut(&mut tree, "metadata.labels") {
+        labels.retain(|label, _| label != DEVICE_LABEL);
+    }
+    enrollment.apply(&mut tree);
+    meta::set_annotation(&mut tree, KEY_ANNOTATION, key.as_str());
+    put(node.key.clone(), &tree, Expect::At(node.revision))
 }
 
 /// Returns the labels and taints of the token that a node joined with.
 pub(crate) fn enrollment(node: &str, view: &dyn View) -> Enrollment {
-    let record = view.get(&Key::new(NODE_KEYS, "", node));
+    let record = view.get(&node_key(node));
     record.and_then(|record| serde_json::from_slice(record.text("spec.enrollment")?).ok()).unwrap_or_default()
 }
 
-/// Revokes all keys of a node, including one that is not recorded yet.
-pub fn revoke_node(node: &str) -> Op {
-    put_node(node, &[], None, Expect::Any)
+/// Revokes all keys of a node, including one that is not recorded yet. Keeps its labels and taints for a successor.
+pub fn revoke_node(node: &str, view: &dyn View) -> Op {
+    let mut record = node_record(node, &[], None, view);
+    let of_node = view.get(&Key::new("nodes", "", node)).map(|node| Enrollment::of_node(&node.tree()));
+    let mut former = of_node.or_else(|| inheritance(node, view)).unwrap_or_else(|| enrollment(node, view));
+    former.labels.remove(DEVICE_LABEL);
+    // This also bounds its size.
+    if Enrollment::default().extend(&former).is_ok() {
+        record["spec"]["former"] = json!(former);
+    }
+    put(node_key(node), &record, Expect::Any)
+}
+
+/// Returns the labels and taints that a removed node had.
+pub fn inheritance(node: &str, view: &dyn View) -> Option<Enrollment> {
+    serde_json::from_slice(view.get(&node_key(node))?.text("spec.former")?).ok()
+}
+
+/// Revokes a key that a node's record does not have, and leaves its other keys alone.
+pub(super) fn revoke_unknown(node: &str, key: &KeyId, view: &dyn View) -> Op {
+    let record = view.get(&node_key(node));
+    let expect = record.as_ref().map_or(Expect::Absent, |record| Expect::At(record.revision));
+    let mut tree = record.map_or_else(|| node_record(node, &[], None, view), |record| record.tree());
+    let revoked = [meta::list(&tree, "spec.revoked"), &[json!(key)]].concat();
+    set_revoked(&mut tree, &revoked);
+    put(node_key(node), &tree, expect)
 }
 
 /// Whether `dhow node remove` has revoked the node, and no machine has joined under its name since.
 pub(crate) fn is_removed(node: &str, view: &dyn View) -> bool {
-    view.get(&Key::new(NODE_KEYS, "", node)).is_some_and(|record| keys_in(&record).is_empty())
+    view.get(&node_key(node)).is_some_and(|record| keys_in(&record).is_empty())
 }
 
 /// Returns the keys in a node's record, the latest last.
@@ -259,12 +306,27 @@ fn user_record(name: &str) -> Key {
     Key::new(REVOKED_KEYS, "", [USER_PREFIX, name].concat())
 }
 
-fn put_node(name: &str, keys: &[Tree], enrollment: Option<&Enrollment>, expect: Expect) -> Op {
+fn node_key(name: &str) -> Key {
+    Key::new(NODE_KEYS, "", name)
+}
+
+/// Returns a node's next record. The keys that it loses are revoked.
+fn node_record(name: &str, keys: &[Tree], enrollment: Option<&Enrollment>, view: &dyn View) -> Tree {
     let mut record = json!({"metadata": {"name": name}, "spec": {"keys": keys}});
     if let Some(enrollment) = enrollment {
         record["spec"]["enrollment"] = json!(enrollment);
     }
-    put(Key::new(NODE_KEYS, "", name), &record, expect)
+    let former = view.get(&node_key(name)).map(|record| record.part("spec")).unwrap_or_default();
+    let mut revoked = [meta::list(&former, "revoked"), meta::list(&former, "keys")].concat();
+    revoked.retain(|key| !keys.contains(key));
+    set_revoked(&mut record, &revoked);
+    record
+}
+
+fn set_revoked(record: &mut Tree, keys: &[Tree]) {
+    if !keys.is_empty() {
+        meta::set(record, "spec.revoked", &keys[keys.len().saturating_sub(REVOKED_KEYS_MAX)..]);
+    }
 }
 
 fn put(key: Key, tree: &Tree, expect: Expect) -> Op {
@@ -272,149 +334,4 @@ fn put(key: Key, tree: &Tree, expect: Expect) -> Op {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use dhow_state::{HistoryMax, State, Txn};
-
-    fn key(number: usize) -> KeyId {
-        serde_json::from_value(json!(format!("{number:064x}"))).unwrap()
-    }
-
-    fn apply(state: &mut State, op: Op) {
-        state.apply(state.revision().0 + 1, &Txn::one(op)).unwrap();
-    }
-
-    fn credential(holder: &Holder, number: usize) -> Credential {
-        Credential { holder: holder.clone(), key: key(number), enrollment: None }
-    }
-
-    fn add(node: &str, key: &KeyId, state: &State) -> Option<Op> {
-        Credential::of_node(node, key.clone()).introduction(state)
-    }
-
-    /// The current keys among 0 to 9.
-    fn current(state: &State, holder: &Holder) -> Vec<usize> {
-        let status = |number| credential(holder, number).status(state);
-        (0..10).filter(|number| status(*number) == KeyStatus::Current).collect()
-    }
-
-    fn connect(state: &mut State, holder: &Holder, number: usize) {
-        if let KeyStatus::Unrecorded(op) = credential(holder, number).status(state) {
-            apply(state, op);
-        }
-    }
-
-    #[test]
-    fn a_node_name_belongs_to_the_first_key_until_it_is_reassigned_or_revoked() {
-        let (mut state, node) = (State::new(HistoryMax::default()), Holder::Node("n1".to_owned()));
-        connect(&mut state, &node, 1);
-        connect(&mut state, &node, 2);
-        assert_eq!(current(&state, &node), [1]);
-        apply(&mut state, assign("n1", &key(0)));
-        assert_eq!(current(&state, &node), [0]);
-        for number in 1..10 {
-            let op = add("n1", &key(number), &state).unwrap();
-            apply(&mut state, op);
-        }
-        assert_eq!(current(&state, &node), [2, 3, 4, 5, 6, 7, 8, 9]);
-        apply(&mut state, revoke_node("n1"));
-        connect(&mut state, &node, 1);
-        assert_eq!((current(&state, &node), add("n1", &key(1), &state)), (vec![], None));
-    }
-
-    #[test]
-    fn only_a_removal_gives_the_refusal_that_ends_an_agent() {
-        let mut state = State::new(HistoryMax::default());
-        let credential = Credential::of_node("n1", key(1));
-        for (op, is_removed) in [(assign("n1", &key(0)), false), (revoke_node("n1"), true)] {
-            apply(&mut state, op);
-            let message = credential.refusal(&state).message;
-            assert_eq!(message.contains("is revoked, because the node was removed:"), is_removed, "{message}");
-        }
-    }
-
-    #[test]
-    fn another_key_keeps_the_enrollment() {
-        let (mut state, joined) = (State::new(HistoryMax::default()), Enrollment::parse("a=1", "b:NoExecute").unwrap());
-        apply(&mut state, enroll("n1", &key(0), &joined));
-        let op = add("n1", &key(1), &state).unwrap();
-        apply(&mut state, op);
-        assert_eq!((enrollment("n1", &state), current(&state, &Holder::Node("n1".to_owned()))), (joined, vec![0, 1]));
-    }
-
-    #[test]
-    fn a_member_needs_its_record_and_an_administrator_needs_none() {
-        let (mut state, member) = (State::new(HistoryMax::default()), Holder::Member(2));
-        connect(&mut state, &member, 1);
-        assert!(current(&state, &member).is_empty());
-        let released = json!({"metadata": {"name": "2"}, "spec": {"id": 2}});
-        apply(&mut state, put(Key::new(MEMBERS, "", "2"), &released, Expect::Absent));
-        connect(&mut state, &member, 1);
-        connect(&mut state, &member, 2);
-        assert_eq!(current(&state, &member), [1]);
-        apply(&mut state, revoke_administrator(&key(0)));
-        let administrator = Holder::User { name: "admin".to_owned(), issued: Time::default() };
-        assert_eq!(current(&state, &administrator), [1, 2, 3, 4, 5, 6, 7, 8, 9]);
-        assert_eq!(credential(&administrator, 0).refusal(&state).message, REVOKED_ADMINISTRATOR);
-    }
-
-    #[test]
-    fn a_certificate_brings_back_only_a_missing_enrollment_of_its_own_key() {
-        let [signed, recorded] = ["a=1", "a=2"].map(|labels| Enrollment::parse(labels, "b:NoExecute").unwrap());
-        let none = Enrollment::default();
-        for (record, want) in [
-            (None, &signed),
-            (Some(assign("n1", &key(1))), &signed),
-            (Some(enroll("n1", &key(1), &recorded)), &recorded),
-            (Some(assign("n1", &key(2))), &none),
-            (Some(revoke_node("n1")), &none),
-        ] {
-            let mut state = State::new(HistoryMax::default());
-            record.clone().into_iter().for_each(|op| apply(&mut state, op));
-            let shown = Credential { enrollment: Some(signed.clone()), ..Credential::of_node("n1", key(1)) };
-            if let KeyStatus::Unrecorded(op) = shown.status(&state) {
-                apply(&mut state, op);
-            }
-            assert_eq!((&enrollment("n1", &state), shown.status(&state) == KeyStatus::Current), (want, *want != none));
-            assert_eq!(Credential::of_node("n1", key(3)).description(&state), None, "{record:?}");
-        }
-    }
-
-    #[test]
-    fn users_are_revoked_by_key_or_by_name_and_date() {
-        const MINUTE_MS: u64 = 60_000;
-        let (mut state, now) = (State::new(HistoryMax::default()), Time::from_secs(1_780_000_000));
-        let signed = |name: &str, number, at: Time| {
-            let (groups, backdated) = if name == "admin" { (vec![MASTERS.to_owned()], 60) } else { (Vec::new(), 5) };
-            Credential::of(&User::authenticated(name, groups), key(number), at - backdated * MINUTE_MS)
-        };
-        for op in [revoke_user("jane", now), revoke_user("admin", now), revoke_key(&key(9), "joe")] {
-            apply(&mut state, op);
-        }
-        for new in [signed("jane", 2, now), signed("admin", 2, now)] {
-            let op = new.introduction(&state).unwrap();
-            apply(&mut state, op);
-        }
-        let (before, soon, later) = (now - MINUTE_MS, now + 4 * MINUTE_MS, now + 6 * MINUTE_MS);
-        for name in ["jane", "admin"] {
-            for (number, at, is_current) in [
-                (1, before, false),
-                (1, soon, false),
-                (1, later, true),
-                (2, now, true),
-                (2, before, false),
-                (9, later, false),
-            ] {
-                assert_eq!(
-                    signed(name, number, at).status(&state) == KeyStatus::Current,
-                    is_current,
-                    "{name} {number} {at}"
-                );
-            }
-        }
-        assert_eq!(signed("joe", 1, before).status(&state), KeyStatus::Current);
-        assert_eq!(signed("joe", 9, now).refusal(&state).message, REVOKED_USER);
-        apply(&mut state, revoke_user("jane", now));
-        assert_eq!(signed("jane", 2, now).status(&state), KeyStatus::Revoked, "a repetition ends the exceptions");
-    }
-}
+mod tests;

@@ -195,7 +195,8 @@ fn a_token_ends_with_its_time_and_with_what_it_is_bound_to() {
     assert!(world.holder(&by_pod, 0).is_ok());
     assert_eq!(drop_user(world.holder(&by_node, 0)), gone("node", "n1"));
     world.index += 1;
-    world.state.apply(world.index, &Txn::one(crate::keys::revoke_node("n1"))).unwrap();
+    let removal = crate::keys::revoke_node("n1", &world.state);
+    world.state.apply(world.index, &Txn::one(removal)).unwrap();
     assert_eq!(drop_user(world.holder(&by_pod, 0)), gone("node", "n1"), "unless that was revoked");
     world.remove("secrets", "a", "s");
     assert_eq!(drop_user(world.holder(&by_secret, 0)), gone("secret", "s"));

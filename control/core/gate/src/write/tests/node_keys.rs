@@ -7,13 +7,14 @@ use dhow_pki::{KEY_ANNOTATION, NO_KEY};
 #[test]
 fn no_write_of_a_node_announces_a_revoked_key() {
     let current = serde_json::from_value(json!("current")).unwrap();
+    let empty = dhow_state::State::new(dhow_state::HistoryMax::default());
     for (record, written, want) in [
         (None, Some("old"), Some("old")),
         (None, None, None),
-        (Some(keys::revoke_node("n1")), Some("old"), Some(NO_KEY)),
-        (Some(keys::revoke_node("n1")), None, Some(NO_KEY)),
-        (Some(keys::assign("n1", &current)), Some("old"), Some("current")),
-        (Some(keys::assign("n1", &current)), None, Some("current")),
+        (Some(keys::revoke_node("n1", &empty)), Some("old"), Some(NO_KEY)),
+        (Some(keys::revoke_node("n1", &empty)), None, Some(NO_KEY)),
+        (Some(keys::assign("n1", &current, &empty)), Some("old"), Some("current")),
+        (Some(keys::assign("n1", &current, &empty)), None, Some("current")),
     ] {
         let node = |key: Option<&str>| {
             let mut node = json!({"metadata": {"name": "n1"}});
