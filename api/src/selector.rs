@@ -65,6 +65,12 @@ impl LabelSelector {
         self.requirements.is_empty() && !self.nothing
     }
 
+    /// Narrows it to the objects that lack a label.
+    pub fn without(mut self, key: &str) -> LabelSelector {
+        self.requirements.push(Requirement { key: key.to_owned(), op: Op::DoesNotExist });
+        self
+    }
+
     /// Reads `app=web,tier in (a, b),!old,size>3`.
     pub fn parse(text: &str) -> Result<LabelSelector, ApiError> {
         let mut parser = Parser { tokens: tokens(text), at: 0 };

@@ -80,11 +80,7 @@ pub fn main(commit: Option<&'static str>) -> ExitCode {
 fn run(commit: Option<&'static str>) -> ExitCode {
     // Before there are threads or files: this process is to have nothing but its one program. It is no verb of the command
     // line, so that neither help nor suggestions name it.
-    #[cfg(feature = "compiler")]
-    if std::env::args_os().nth(1).is_some_and(|word| word == verbs::serve::compile_worker::VERB) {
-        let args = verbs::serve::compile_worker::Args::parse_from(std::env::args_os().skip(1));
-        return ExitCode::from(verbs::serve::compile_worker::run(&args));
-    }
+    dhow_node::enable_compiler();
     if std::env::args_os().nth(1).is_some_and(|word| word == dhow_engine::CodeNeeds::VERB) {
         output::document(&dhow_engine::CodeNeeds::own_json());
         return ExitCode::SUCCESS;

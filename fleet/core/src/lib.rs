@@ -15,6 +15,6 @@ mod wire;
 
 pub use version::{InvalidVersion, Version};
 pub use wire::{
-    Failure, LOG_LINE_BYTES_MAX, LOG_LINES_MAX, Phase, Progress, REPORT_ANNOTATION, REQUEST_ANNOTATION,
+    FIRMWARE_LABEL, Failure, LOG_LINE_BYTES_MAX, LOG_LINES_MAX, Phase, Progress, REPORT_ANNOTATION, REQUEST_ANNOTATION,
     RESTART_ANNOTATION, Reason, Report, Request, Unable, predates_reports,
 };

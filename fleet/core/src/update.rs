@@ -1,12 +1,14 @@
-//! The two machines through which an agent updates itself.
+//! The machines through which an agent updates itself.
 //!
 //! The [`starter`] is the installed binary. It runs the agent as its child, owns the stored [`Record`], and ends a
 //! trial that is not committed in time. The [`updater`] is part of the agent: it follows the Node's annotations,
-//! prepares a release, and judges its own trial. They exchange [`Message`]s and [`Status`]es.
+//! prepares a release, and judges its own trial. They exchange [`Message`]s and [`Status`]es. In an embedded node, the
+//! [`installer`] takes the starter's place.
 //!
-//! Invariants: the stored record names only committed versions, so going back needs no write. Both machines run on a
+//! Invariants: the stored record names only committed versions, so going back needs no write. All machines run on a
 //! monotonic clock.
 
+pub mod installer;
 pub mod keys;
 mod protocol;
 pub mod starter;

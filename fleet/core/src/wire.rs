@@ -13,6 +13,9 @@ pub const RESTART_ANNOTATION: &str = "dhow.dev/agent-restart";
 /// Holds a [`Report`] as JSON. The agent writes it only when it changes.
 pub const REPORT_ANNOTATION: &str = "dhow.dev/agent-status";
 
+/// The label of a Node whose versions are those of an embedder's firmware, with that firmware's name.
+pub const FIRMWARE_LABEL: &str = "dhow.dev/firmware";
+
 /// Maximum log lines of a [`Failure`]. The last ones are kept.
 pub const LOG_LINES_MAX: usize = 12;
 /// Longer log lines are cut, so that a report stays at about 4 KiB.
@@ -274,6 +277,8 @@ pub enum Reason {
     CrashLoop,
     /// A committed version reached no control node, but an older one did.
     LostContact,
+    /// A step of an embedder's firmware failed.
+    Install,
     #[serde(other)]
     Unknown,
 }

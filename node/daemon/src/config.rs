@@ -1,7 +1,10 @@
-//! Configuration of a node agent.
+//! The configuration of a node. `Config` and `options` are the API of 0.1 to 0.6; a node starts from `member` and
+//! `settings`.
 
 mod features;
+pub(crate) mod member;
 pub(crate) mod options;
+pub(crate) mod settings;
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -15,10 +18,13 @@ use dhow_pki::Identity;
 use dhow_spans::Tracer;
 use dhow_types::NodeName;
 
-use crate::address::{address_of_node, authority};
-use crate::cluster::join::{JoinError, JoinedIdentity, assigned_name, join, join_with_retry};
+use crate::address::address_of_node;
+use crate::cluster::join::{JoinError, JoinedIdentity, join, join_with_retry};
+use member::Member;
 
 /// The settings of a node. Create them with [`Config::join`] or [`Config::new`], and then change the fields.
+///
+/// New programs should use a [`Builder`](crate::Builder), which has the defaults of `dhow agent` and all later settings.
 #[derive(Clone)]
 pub struct Config {
     /// The name of the Node object.
@@ -138,20 +144,14 @@ impl Config {
     /// They allow no `file://` images or host paths, and open no node ports, host ports or Ingress ports. QUIC
     /// connections go to the API server's host and port. If an approval has given the node another name, that applies.
     pub fn new(name: &str, joined: JoinedIdentity, data_dir: impl Into<PathBuf>, node_ip: IpAddr) -> Self {
-        let (JoinedIdentity { server, ca_pem, identity }, data_dir) = (joined, data_dir.into());
+        let data_dir = data_dir.into();
+        let Member { name, client, identity, ca_pem, control_quic } = Member::new(name, joined, &data_dir);
         Self {
-            name: NodeName::new(assigned_name(name, &data_dir)),
-            control_quic: authority(&server),
-            client: dhow_client::Config {
-                server,
-                others: Vec::new(),
-                ca_pem: Some(ca_pem.clone()),
-                identity: Some(identity.clone()),
-                token: None,
-                namespace: "default".to_owned(),
-            },
+            name,
+            client,
             identity,
             ca_pem,
+            control_quic,
             data_dir,
             allow_file_images: false,
             file_image_dirs: Vec::new(),

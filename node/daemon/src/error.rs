@@ -1,4 +1,4 @@
-//! The errors of a node's start-up.
+//! The errors that keep a node from starting, or end it.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -8,7 +8,9 @@ use dhow_engine::EngineError;
 use dhow_image::PullError;
 use dhow_quic::QuicError;
 
-/// An error that prevents a node from starting.
+use crate::cluster::join::JoinError;
+
+/// An error that prevents a node from starting, or from running on.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
@@ -91,4 +93,22 @@ pub enum NodeError {
         /// The Cargo feature that provides it.
         feature: &'static str,
     },
+    /// A setting of the builder is invalid.
+    #[error("{0}")]
+    Setting(String),
+    /// The file with the join token could not be read.
+    #[error("cannot read the join token from `{}`", path.display())]
+    TokenFile {
+        /// The file.
+        path: PathBuf,
+        /// The underlying error.
+        #[source]
+        source: std::io::Error,
+    },
+    /// The node could not join the cluster, and another attempt would not help.
+    #[error(transparent)]
+    Join(#[from] JoinError),
+    /// The cluster refuses this node for good, with this explanation. Restarting the program does not help.
+    #[error("{0}")]
+    Revoked(String),
 }

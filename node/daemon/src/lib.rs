@@ -65,21 +65,23 @@
 // | 5 | `volumes` | `Mounter` | sets up the volumes of a Pod and the files of a container |
 // | 6 | `cluster` | `ControlNodes`, `Registration` | joining, the Node object, the certificate, control links |
 // | 6 | `sandbox` | `Sandboxes`, `UsageMeters` | the table of Pods and containers, and their usage |
-// | 7 | `update` | `Driver`, `StarterLink` | the starter, and the agent's updates of itself |
-// | 8 | `config` | `Config` | the settings |
-// | 8 | `guests` | `Credentials` | buckets, credential files and API calls of programs |
-// | 8 | `housekeeping` | `Collector`, `Monitor` | garbage collection, eviction and the repair of images |
-// | 8 | `network` | `Feeder`, `Ingress` | the network tables, Ingresses, health checks, the local proxy |
-// | 8 | `storage` | `Storage` | reclaims, replicates and transfers PersistentVolumes; the scrub |
-// | 9 | `containers` | `Containers` | starts containers; `exec`, probes and hooks |
-// | 10 | `kubelet` | `Kubelet`, `Reports` | the kubelet API; statistics and metrics |
-// | 10 | `pods` | `Pods`, `SandboxSetUp` | the loop around the agent |
-// | 11 | `node` | `Node` | start-up and shutdown |
+// | 7 | `error` | `NodeError` | the errors of the public API |
+// | 8 | `update` | `Driver`, `StarterLink` | the starter, and the updates of the agent or an embedder's firmware |
+// | 9 | `config` | `Settings`, `Member` | the settings |
+// | 9 | `guests` | `Credentials` | buckets, credential files and API calls of programs |
+// | 9 | `housekeeping` | `Collector`, `Monitor` | garbage collection, eviction and the repair of images |
+// | 9 | `network` | `Feeder`, `Ingress` | the network tables, Ingresses, health checks, the local proxy |
+// | 9 | `storage` | `Storage` | reclaims, replicates and transfers PersistentVolumes; the scrub |
+// | 10 | `containers` | `Containers` | starts containers; `exec`, probes and hooks |
+// | 11 | `kubelet` | `Kubelet`, `Reports` | the kubelet API; statistics and metrics |
+// | 11 | `pods` | `Pods`, `SandboxSetUp` | the loop around the agent |
+// | 12 | `node` | `Node` | start-up and shutdown |
+// | 13 | `builder` | `Builder` | the one way to a node: the join, the defaults, and `run` |
 //
 // # Invariants
 //
 // * This crate makes no decisions about Pods, and stopping deletes none.
-// * Every task belongs to a group that `Node::stop` ends, and every queue is bounded.
+// * Every task belongs to a group that ends when the node is stopped or dropped, and every queue is bounded.
 // * The engine's callbacks hold only weak references to the parts, so there is no reference cycle.
 // * A name from the API never escapes the data directory (`layout`), nor a link its volume (`volumes`).
 // * A node starts offline only from a state that it once had (`last_known`). A batch of changes counts as a whole, and
@@ -105,8 +107,8 @@
 #![warn(missing_docs)]
 
 mod compiled;
+mod compiler;
 mod counters;
-mod error;
 mod faults;
 mod feed;
 mod hardware;
@@ -140,6 +142,8 @@ mod volumes;
 mod cluster;
 mod sandbox;
 
+mod error;
+
 #[doc(hidden)]
 pub mod update;
 
@@ -156,8 +160,14 @@ mod pods;
 
 mod node;
 
+mod builder;
+
 pub use address::{address_of_interface, address_of_node, address_towards};
+pub use builder::{Builder, Stopped, termination};
 pub use cluster::join::{JoinError, JoinedIdentity, join, join_with_retry, joined_name};
+#[doc(hidden)]
+pub use compiler::Limits as CompilerLimits;
+pub use compiler::enable_compiler;
 pub use config::options::StartOptions;
 pub use config::{Compile, Config, parse_label};
 pub use dhow_agent::eviction::Thresholds;
@@ -174,4 +184,17 @@ pub use last_known::secret_key::KeepSecrets;
 pub use logs::{LogConfig, LogExport, parse_size};
 pub use node::{Node, SHUTDOWN_GRACE};
 pub use state::{NodeState, NodeWatch, PodState};
+pub use update::firmware::{Firmware, FirmwareSteps};
 pub use volumes::shares::Shares;
+
+/// Types that few programs need to name: those of some settings, and the causes of errors.
+pub mod types {
+    pub use dhow_client::{ClientError, Config as ClientConfig};
+    pub use dhow_engine::{CompileLimits, Compiler, EngineError, Worker};
+    pub use dhow_image::PullError;
+    pub use dhow_pki::token::TokenError;
+    pub use dhow_pki::{Identity, PkiError};
+    pub use dhow_quic::QuicError;
+    pub use dhow_spans::{Exporter as SpanExporter, Tracer};
+    pub use dhow_types::NodeName;
+}

@@ -1,34 +1,32 @@
-//! The running node: its public interface and the order of its shutdown.
+//! The running node: its public interface.
 
 mod own_ports;
 mod resources;
 mod restart;
 mod revocation;
 mod start_up;
+mod teardown;
 mod wiring;
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dhow_files::Lock;
-use dhow_switch::NodePorts;
 use dhow_tasks::Tasks;
-use futures_util::future::BoxFuture;
+use dhow_types::NodeName;
 use tokio::sync::watch;
 
-use crate::config::Config;
-use crate::config::options::StartOptions;
-use crate::error::NodeError;
+use crate::config::member::Member;
 use crate::layout::Layout;
-use crate::logs::LogConfig;
 use crate::pods::Pods;
 use crate::pods::runner::{Drain, StopStep};
 use crate::state::NodeWatch;
 use crate::update::contact::reaches;
-use crate::volumes::shares::Shares;
-use resources::{ControlPlane, Network};
+use resources::Network;
 use revocation::Revocation;
+pub(crate) use start_up::{check, start};
+use teardown::Teardown;
 
 /// The longest time that [`Node::stop`] gives a container to exit: the default grace period of a Pod.
 pub const SHUTDOWN_GRACE: Duration = Duration::from_secs(30);
@@ -38,24 +36,23 @@ const KILL_WAIT: Duration = Duration::from_secs(3);
 const STATUS_WAIT: Duration = Duration::from_secs(2);
 /// The same at a restart, while new connections wait. The next process writes the rest from the saved exits.
 const RESTART_STATUS_WAIT: Duration = Duration::from_millis(400);
-/// How long the tasks of one group may take to end.
-const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
 /// A running node agent. Call [`stop`](Self::stop) to shut it down in order.
+///
+/// Dropping it kills the Pods' containers at once, and stops the rest in the background. The data directory stays locked
+/// until the containers have ended.
 pub struct Node {
+    name: NodeName,
     pods: Arc<Pods>,
-    tasks: TaskGroups,
     network: Network,
-    /// Keeps its channels open until the tasks that read them have ended.
-    control: ControlPlane,
-    node_ports: Option<NodePorts>,
+    /// The number of links to control nodes.
+    links: watch::Receiver<usize>,
     metrics: Option<SocketAddr>,
     proxy: Option<SocketAddr>,
     /// True while the Node's status says that it is ready.
     ready: watch::Receiver<bool>,
     revocation: Revocation,
-    /// Keeps other agents out of the data directory until the last task has ended.
-    lock: Lock,
+    teardown: Teardown,
 }
 
 /// The node's tasks, in the order in which they stop.
@@ -79,42 +76,9 @@ impl TaskGroups {
 }
 
 impl Node {
-    /// Starts a node on the current Tokio runtime.
-    ///
-    /// Returns without waiting for the cluster. The node registers and runs its Pods in the background, and keeps
-    /// retrying while no control node is reachable. Use [`ready`](Self::ready) to wait for it.
-    ///
-    /// # Errors
-    ///
-    /// Fails if a setting is invalid, or the data directory or a socket cannot be opened.
-    pub fn start(config: Config) -> BoxFuture<'static, Result<Node, NodeError>> {
-        Self::start_with_logs(config, LogConfig::default())
-    }
-
-    /// Starts the agent as [`start`](Self::start) does, and lets it retain or export container logs.
-    pub fn start_with_logs(config: Config, logs: LogConfig) -> BoxFuture<'static, Result<Node, NodeError>> {
-        Self::start_with_shares(config, logs, Shares::default())
-    }
-
-    /// Starts the agent as [`start_with_logs`](Self::start_with_logs) does, and lets it mount volumes from shares.
-    pub fn start_with_shares(
-        config: Config,
-        logs: LogConfig,
-        shares: Shares,
-    ) -> BoxFuture<'static, Result<Node, NodeError>> {
-        Self::start_with(config, StartOptions { logs, shares, ..StartOptions::default() })
-    }
-
-    /// Starts the agent as [`start`](Self::start) does, with further options.
-    // Boxed, because a future is compiled in the crate that polls it: the caller would compile the whole agent.
-    #[inline(never)]
-    pub fn start_with(config: Config, options: StartOptions) -> BoxFuture<'static, Result<Node, NodeError>> {
-        if !dhow_heap::is_installed() {
-            tracing::warn!(
-                "handles and buffers do not count toward memory limits; make `dhow_node::Allocator` the global allocator"
-            );
-        }
-        Box::pin(start_up::start(config, options))
+    /// Returns the name of the Node object.
+    pub fn name(&self) -> &str {
+        self.name.as_str()
     }
 
     /// Returns the local address of the node's QUIC endpoint.
@@ -140,15 +104,15 @@ impl Node {
 
     /// Follows the node's link to the cluster and its Pods. It works offline.
     pub fn watch(&self) -> NodeWatch {
-        self.pods.states.watch(self.control.nodes.links())
+        self.pods.states.watch(self.links.clone())
     }
 
-    /// Returns the address of the metrics listener, if [`Config::metrics_address`] is set.
+    /// Returns the address of the metrics listener, if the node has one.
     pub fn metrics_addr(&self) -> Option<SocketAddr> {
         self.metrics
     }
 
-    /// Returns the address of the local proxy, if [`Config::proxy_address`] is set.
+    /// Returns the address of the local proxy, if the node has one.
     pub fn proxy_addr(&self) -> Option<SocketAddr> {
         self.proxy
     }
@@ -156,14 +120,6 @@ impl Node {
     /// Lets this node's Pods reach these TCP ports of the machine's loopback as `host.dhow.internal`.
     pub fn allow_loopback_ports(&self, ports: &[u16]) {
         self.network.switch.allow_loopback_ports(ports);
-    }
-
-    /// For a starter's probe: returns whether this binary reaches a control node as this node. It starts nothing.
-    #[doc(hidden)]
-    pub async fn probe(config: &Config) -> bool {
-        let Ok((client, _)) = resources::api_client(config, &Layout::new(&config.data_dir)) else { return false };
-        // The first attempt may only find out that its server is gone.
-        reaches(&client, &config.name).await || reaches(&client, &config.name).await
     }
 
     /// For `dhow up`: opens the loopback ports that `dhow dev` and `dhow compose` ask for.
@@ -204,30 +160,13 @@ impl Node {
 
     /// Stops the node, and kills the containers that still run.
     pub async fn stop_now(self) {
-        let Node { pods, tasks, network, node_ports, lock, .. } = self;
-        let began = tokio::time::Instant::now();
-        let done = |what| tracing::debug!(what, elapsed = ?began.elapsed(), "stopped");
-        // Traffic from outside stops first.
-        if let Some(node_ports) = node_ports {
-            node_ports.stop().await;
-        }
-        tasks.ingress.stop(STOP_DEADLINE).await;
-        done("node ports");
-        // The Pod loop ends before the containers, so that it does not report them as exited.
-        tasks.pods.stop(STOP_DEADLINE).await;
-        done("pods");
-        pods.containers.kill_all().await;
-        done("containers");
-        let (layout, left) = (pods.layout.clone(), pods.sandboxes.known());
-        let forget = move || left.iter().for_each(|(uid, pod)| layout.forget_secrets(uid, pod));
-        let _done = dhow_tasks::spawn_blocking(forget).await;
-        done("secrets");
-        tasks.serving.stop(STOP_DEADLINE).await;
-        done("serving");
-        tasks.background.stop(STOP_DEADLINE).await;
-        done("background");
-        network.close().await;
-        done("network");
-        drop(lock);
+        self.teardown.run().await;
     }
+}
+
+/// Returns whether a control node is reachable with these credentials.
+pub(crate) async fn probe(member: &Member, data_dir: &Path) -> bool {
+    let Ok((client, _)) = resources::api_client(member, &Layout::new(data_dir)) else { return false };
+    // The first attempt may only find out that its server is gone.
+    reaches(&client, &member.name).await || reaches(&client, &member.name).await
 }

@@ -2,12 +2,13 @@
 //!
 //! `starter` is the parent process. In the agent, `link` talks to it, `driver` follows the Node, and `prepare` gets a
 //! release ready. `sockets` passes listening sockets between processes, `systemd` stores them across a restart of the
-//! service, and `installed` finds the binary that runs then.
+//! service, and `installed` finds the binary that runs then. In an embedded node, `firmware` takes the starter's place.
 
 mod channel;
 mod child;
 pub(crate) mod contact;
 pub(crate) mod driver;
+pub(crate) mod firmware;
 mod installed;
 mod link;
 pub(crate) mod prepare;

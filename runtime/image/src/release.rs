@@ -1,4 +1,4 @@
-//! Releases of Dhow in the cluster's registry, from which agents update themselves.
+//! Releases of Dhow or of an embedder's firmware in the cluster's registry, from which agents update themselves.
 //!
 //! A release is an OCI artifact tagged with its version. Its layers are files of the release folder: `SHA256SUMS`, the
 //! signatures of that file, the archives, and optionally the keys of later releases.
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 use dhow_client::Client;
 
 use crate::pull::artifact::Artifact;
-use crate::store::blocking;
+use crate::store::{blocking, hex};
 use crate::{PullError, Reference, Store};
 
 pub use checksums::{Build, ReleaseKey, Variant};
@@ -112,14 +112,23 @@ pub struct Fetched {
     pub successors: Vec<ReleaseKey>,
 }
 
-/// The image name of a version. A tag cannot contain `+`, so `_` replaces it.
-pub fn reference(version: &str) -> Result<Reference, ReleaseError> {
-    let parsed = Reference::parse(&format!("{REPOSITORY}:{}", version.replace('+', "_"))).ok();
+/// The image name of a version of Dhow, or of a firmware. A tag cannot contain `+`, so `_` replaces it.
+pub fn reference(firmware: Option<&str>, version: &str) -> Result<Reference, ReleaseError> {
+    let prefix = firmware.map(|name| format!("{name}_")).unwrap_or_default();
+    let parsed = Reference::parse(&format!("{REPOSITORY}:{prefix}{}", version.replace('+', "_"))).ok();
     let is_version = version.starts_with(|first: char| first.is_ascii_digit()) && !version.contains(['@', '_']);
     parsed.filter(|_| is_version).ok_or_else(|| ReleaseError::invalid(version, "expected a version, such as 0.4.1"))
 }
 
-/// Downloads a build that one of `keys` has signed, and atomically writes its binary to `to`.
+/// Returns the size that the registry states for a build's archive, or 0 if the release lacks it.
+pub async fn archive_bytes(store: &Store, client: &Client, build: &Build) -> Result<u64, ReleaseError> {
+    let reference = reference(build.variant.firmware(), &build.version)?;
+    let name = reference.to_string();
+    let artifact = Artifact::open(store, client, &reference, &name).await;
+    Ok(artifact.map_err(|error| ReleaseError::of_pull(error, &build.version))?.size(&build.archive()))
+}
+
+/// Downloads a build that one of `keys` has signed, and atomically writes its binary or firmware to `to`.
 ///
 /// An interrupted or canceled download stays in `store`, and the next call resumes it.
 pub async fn fetch(
@@ -129,7 +138,8 @@ pub async fn fetch(
     build: &Build,
     to: &Path,
 ) -> Result<Fetched, ReleaseError> {
-    let (reference, archive) = (reference(&build.version)?, build.archive());
+    let reference = reference(build.variant.firmware(), &build.version)?;
+    let archive = build.archive();
     let name = reference.to_string();
     let failed = |error: PullError| ReleaseError::of_pull(error, &build.version);
     let mut artifact = Artifact::open(store, client, &reference, &name).await.map_err(failed)?;
@@ -151,7 +161,14 @@ pub async fn fetch(
     let missing = || ReleaseError::NoArchive { archive: archive.clone() };
     let digest = digests.remove(&archive).ok_or_else(missing)?;
     let download = artifact.download(&digest).await.map_err(failed)?.ok_or_else(missing)?;
-    let (archive_bytes, build, path) = (download.size(), build.clone(), to.to_owned());
+    let archive_bytes = download.size();
+    if build.variant.firmware().is_some() {
+        to.parent().map_or(Ok(()), std::fs::create_dir_all).map_err(ReleaseError::io_at(to))?;
+        download.finish(to.to_owned()).await.map_err(ReleaseError::io_at(to))?;
+        return Ok(Fetched { archive_bytes, sha256: hex(&digest).to_owned(), signers, successors });
+    }
+    let build = build.clone();
+    let path = to.to_owned();
     let unpacked = blocking(move || {
         let unpacked = unpack::install(download.path(), &build, &path);
         download.discard();

@@ -48,8 +48,8 @@ const SERVER: Layers = &[
 const NODE: Layers = &[
     &[
         "compiled",
+        "compiler",
         "counters",
-        "error",
         "faults",
         "feed",
         "hardware",
@@ -72,11 +72,13 @@ const NODE: Layers = &[
     &["images"],
     &["volumes"],
     &["cluster", "sandbox"],
+    &["error"],
     &["update"],
     &["config", "guests", "housekeeping", "network", "storage"],
     &["containers"],
     &["kubelet", "pods"],
     &["node"],
+    &["builder"],
 ];
 
 #[test]

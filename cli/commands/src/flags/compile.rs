@@ -1,7 +1,7 @@
 //! The limits of the compiler, for a node and for a control node that compiles for agents.
 
-use crate::verbs::serve::compile_worker;
-use dhow_engine::{CompileLimits, Compiler, Worker};
+use dhow_node::CompilerLimits;
+use std::time::Duration;
 
 #[derive(Default, clap::Args)]
 pub(crate) struct CompileArgs {
@@ -19,16 +19,8 @@ impl CompileArgs {
         self.compile_memory.is_some() || self.compile_timeout.is_some()
     }
 
-    /// Compiles by executing this binary again.
-    pub(crate) fn compiler(&self) -> Compiler {
-        let default = CompileLimits::default();
-        let limits = CompileLimits {
-            memory_bytes: self.compile_memory.unwrap_or(default.memory_bytes),
-            memory_bytes_max: self.compile_memory.unwrap_or_else(dhow_metrics::cgroup::memory_capacity),
-            cpu_s: self.compile_timeout.unwrap_or(default.cpu_s),
-            wall_s: self.compile_timeout.unwrap_or(default.wall_s),
-        };
-        Compiler::Worker(Worker { limits, ..Worker::this_binary(compile_worker::VERB) })
+    pub(crate) fn limits(&self) -> CompilerLimits {
+        CompilerLimits { memory_bytes: self.compile_memory, time: self.compile_timeout.map(Duration::from_secs) }
     }
 }
 

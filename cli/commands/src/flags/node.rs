@@ -4,12 +4,10 @@
 use super::compile::CompileArgs;
 use super::ingress::IngressArgs;
 use super::node_logs::NodeLogArgs;
-use anyhow::Context as _;
 use dhow_engine::Code;
 use dhow_image::Registries;
-use dhow_node::{Config, KeepSecrets, Node, StartOptions, Thresholds};
-use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use dhow_node::{Builder, KeepSecrets, Thresholds};
+use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(clap::Args)]
@@ -116,68 +114,65 @@ impl NodeArgs {
     }
 
     /// Returns the node's address, if an option decides it.
-    pub(crate) async fn address(&self, data_dir: &Path) -> Option<IpAddr> {
+    #[cfg(feature = "control")]
+    pub(crate) async fn address(&self, data_dir: &std::path::Path) -> Option<std::net::IpAddr> {
         match &self.node_interface {
             Some(interface) => Some(dhow_node::address_of_interface(interface, data_dir).await),
             None => self.node_ip,
         }
     }
 
-    pub(crate) fn has_fixed_address(&self) -> bool {
-        self.node_ip.is_some()
-    }
-
-    /// Reads the options that need no cluster, so that a mistake in them is reported before a join.
-    pub(crate) fn options(&self) -> anyhow::Result<StartOptions> {
-        let mut options = StartOptions::default();
-        options.logs = self.logs.config()?;
-        options.shares = dhow_node::Shares::new(&self.shares, &self.allow_host_paths)
-            .map_err(|why| anyhow::anyhow!("--share: {why}"))?;
-        options.deny_egress.clone_from(&self.deny_egress);
-        options.scrub_period = self.scrub_period;
-        if self.keep_secrets {
-            options.keep_secrets =
-                self.keep_secrets_key_file.clone().map_or(KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile);
+    /// Applies the options that every node of the process has.
+    pub(crate) fn configure(&self, mut node: Builder) -> anyhow::Result<Builder> {
+        let shares = dhow_node::Shares::new(&self.shares, &self.allow_host_paths);
+        node = node.shares(shares.map_err(|why| anyhow::anyhow!("--share: {why}"))?);
+        node = node.logs(self.logs.config()?);
+        node = node.eviction(self.eviction_hard.clone().unwrap_or_default());
+        node = node.code(if self.pulley { Code::Pulley } else { Code::Native });
+        node = self.node_labels.iter().fold(node, |node, (key, value)| node.label(key, value));
+        node = self.node_interface.iter().fold(node, Builder::network_interface);
+        node = self.node_ip.into_iter().fold(node, Builder::node_ip);
+        node = self.ingress_http_port.into_iter().fold(node, |node, port| node.ingress_port(80, port));
+        node = self.ingress_https_port.into_iter().fold(node, |node, port| node.ingress_port(443, port));
+        node = self.deny_egress.iter().copied().fold(node, Builder::deny_egress);
+        node = self.allow_loopback_ports.iter().copied().fold(node, Builder::allow_loopback_port);
+        node = self.file_image_dirs.iter().fold(node, Builder::file_image_dir);
+        node = self.allow_host_paths.iter().fold(node, Builder::allow_host_path);
+        node = self.scrub_period.into_iter().fold(node, Builder::scrub_period);
+        if self.allow_file_images {
+            node = node.allow_file_images();
         }
-        Ok(options)
+        if self.keep_secrets {
+            let key_file = self.keep_secrets_key_file.clone();
+            node = node.keep_secrets(key_file.map_or(KeepSecrets::KeyInDataDir, KeepSecrets::KeyFile));
+        }
+        if let Some(path) = &self.registry_config {
+            node = node.registries(Registries::load(path)?);
+        }
+        Ok(node)
     }
 
     /// Gives a node what its machine has only once: the ports, the proxy and the devices.
-    pub(crate) fn give_machine(&self, config: &mut Config, options: &mut StartOptions) -> anyhow::Result<()> {
-        config.node_port_ip = Some(config.node_ip);
-        config.ingress = self.ingress.settings()?;
-        config.metrics_address = self.metrics_bind_address;
-        config.proxy_address = self.proxy_bind_address;
-        config.interfaces.clone_from(&self.serial_ports);
-        options.ready_address = self.ready_port.map(|port| (self.node_ip.unwrap_or([0; 4].into()), port).into());
-        Ok(())
-    }
-
-    /// Returns where the node's programs are compiled.
-    #[cfg(feature = "compiler")]
-    pub(crate) fn compile(&self, limits: &CompileArgs) -> dhow_node::Compile {
-        match self.compile {
-            CompileWhere::Here => dhow_node::Compile::Here(limits.compiler()),
-            CompileWhere::ControlNode => dhow_node::Compile::ControlNode,
+    pub(crate) fn give_machine(&self, mut node: Builder) -> anyhow::Result<Builder> {
+        node = node.ingress(self.ingress.settings()?);
+        node = self.metrics_bind_address.into_iter().fold(node, Builder::metrics_address);
+        node = self.proxy_bind_address.into_iter().fold(node, Builder::proxy_address);
+        node = self.serial_ports.iter().cloned().fold(node, Builder::interface);
+        if let Some(port) = self.ready_port {
+            node = node.ready_address((self.node_ip.unwrap_or([0; 4].into()), port).into());
         }
-    }
-
-    pub(crate) async fn start(&self, mut config: Config, options: StartOptions) -> anyhow::Result<Node> {
-        let ports = [(80, self.ingress_http_port), (443, self.ingress_https_port)];
-        config.ingress_ports = ports.into_iter().filter_map(|(port, chosen)| Some((port, chosen?))).collect();
-        config.host_port_ip = Some(config.node_ip);
-        config.allow_file_images |= self.allow_file_images;
-        config.file_image_dirs.clone_from(&self.file_image_dirs);
-        config.allow_host_paths.clone_from(&self.allow_host_paths);
-        config.eviction = self.eviction_hard.clone().unwrap_or_default();
-        config.labels = self.node_labels.iter().cloned().collect();
-        config.code = if self.pulley { Code::Pulley } else { Code::Native };
-        if let Some(path) = &self.registry_config {
-            config.registries = Registries::load(path)?;
-        }
-        let name = config.name.clone();
-        let node = Node::start_with(config, options).await.with_context(|| format!("starting node `{name}`"))?;
-        node.allow_loopback_ports(&self.allow_loopback_ports);
         Ok(node)
+    }
+
+    #[cfg(feature = "compiler")]
+    pub(crate) fn compiles_here(&self) -> bool {
+        matches!(self.compile, CompileWhere::Here)
+    }
+
+    /// Selects where the node's programs are compiled.
+    #[cfg(feature = "compiler")]
+    pub(crate) fn choose_compiler(&self, node: Builder, limits: &CompileArgs) -> Builder {
+        let dhow_node::CompilerLimits { memory_bytes, time } = limits.limits();
+        if self.compiles_here() { node.compile_limits(memory_bytes, time) } else { node.compile_on_control_node() }
     }
 }

@@ -3,8 +3,6 @@
 pub(crate) mod agent;
 #[cfg(feature = "control")]
 pub(crate) mod background;
-#[cfg(feature = "compiler")]
-pub(crate) mod compile_worker;
 mod restart;
 #[cfg(feature = "control")]
 pub(crate) mod server;

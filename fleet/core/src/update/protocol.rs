@@ -5,6 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::TRIES_MAX;
 use crate::{Failure, Reason, Version};
 
 /// The level of the protocol that this starter speaks. Level 2 adds [`Message::Contact`] and [`Message::Finalize`].
@@ -46,6 +47,27 @@ impl Record {
     /// Returns the stored binaries that must be kept.
     pub fn binaries(&self) -> impl Iterator<Item = &Binary> {
         self.current.iter().chain(&self.previous)
+    }
+
+    /// Counts a trial that begins.
+    pub(super) fn count_try(&mut self, Binary { version, attempt, .. }: &Binary) {
+        let is_retry = self.failure.as_ref().is_some_and(|last| last.version == *version && last.attempt == *attempt);
+        self.tries = if is_retry { self.tries.saturating_add(1) } else { 1 };
+    }
+
+    /// Returns the failure of the current try. One with a cause outside the release is retried.
+    pub(super) fn failure_of(&self, binary: &Binary, problem: &Problem, log: &str) -> Failure {
+        let is_external =
+            matches!(problem.reason, Reason::NoContact | Reason::Interrupted | Reason::Disk | Reason::Corrupt);
+        let failure = Failure::new(binary.version.clone(), binary.attempt, problem.reason, &problem.message, log);
+        Failure { retrying: is_external && self.tries < TRIES_MAX, ..failure }
+    }
+
+    /// Returns the record that allows the newest formats of the committed version.
+    pub(super) fn finalized(&self) -> Self {
+        let data_level = self.binaries().take(1).fold(self.data_level, |at, it| at.max(it.data_level));
+        let previous = self.previous.clone().filter(|old| old.data_level >= data_level);
+        Self { data_level, previous, ..self.clone() }
     }
 }
 

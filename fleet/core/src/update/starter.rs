@@ -213,15 +213,8 @@ impl Starter {
         out.push(Out::Exit(code));
     }
 
-    fn failure(&self, binary: &Binary, problem: &Problem, log: &str) -> Failure {
-        let is_external =
-            matches!(problem.reason, Reason::NoContact | Reason::Interrupted | Reason::Disk | Reason::Corrupt);
-        let failure = Failure::new(binary.version.clone(), binary.attempt, problem.reason, &problem.message, log);
-        Failure { retrying: is_external && self.record.tries < TRIES_MAX, ..failure }
-    }
-
     fn fail(&mut self, binary: &Binary, problem: &Problem, log: &str, out: &mut Vec<Out>) {
-        let failure = self.failure(binary, problem, log);
+        let failure = self.record.failure_of(binary, problem, log);
         out.push(Out::Log(failure.clone()));
         self.record.failure = Some(failure);
     }
@@ -229,12 +222,6 @@ impl Starter {
     fn committed(&self, binary: &Binary) -> Record {
         let current = Some(binary.clone()).filter(|binary| binary.version != self.installed);
         Record { current, previous: self.record.current.clone(), failure: None, tries: 0, ..self.record.clone() }
-    }
-
-    fn finalized(&self) -> Record {
-        let data_level = self.record.binaries().take(1).fold(self.record.data_level, |at, it| at.max(it.data_level));
-        let previous = self.record.previous.clone().filter(|old| old.data_level >= data_level);
-        Record { data_level, previous, ..self.record.clone() }
     }
 
     fn handle_message(&mut self, now: Time, message: Message, out: &mut Vec<Out>) {
@@ -245,16 +232,13 @@ impl Starter {
             _ if self.is_terminating => {}
             (State::Running { since }, Message::Finalize) if self.record.current.is_some() => {
                 self.state = State::Finalizing { since: *since };
-                out.push(Out::Save(self.finalized()));
+                out.push(Out::Save(self.record.finalized()));
             }
             (State::Running { .. }, Message::Switch(trial)) => {
-                let Binary { version, attempt, .. } = &trial.binary;
-                let last = self.record.failure.as_ref();
-                let is_retry = last.is_some_and(|last| last.version == *version && last.attempt == *attempt);
-                self.record.tries = if is_retry { self.record.tries.saturating_add(1) } else { 1 };
+                self.record.count_try(&trial.binary);
                 // The trial is stored as already failed, which is what a power cut must leave behind.
                 let problem = Problem::new(Reason::Interrupted, "the machine or the service stopped during the trial");
-                let failure = Some(self.failure(&trial.binary, &problem, ""));
+                let failure = Some(self.record.failure_of(&trial.binary, &problem, ""));
                 out.push(Out::Save(Record { failure, ..self.record.clone() }));
                 self.state = State::Announcing(trial);
             }
@@ -295,7 +279,7 @@ impl Starter {
             (State::Finalizing { since }, result) => {
                 self.state = State::Running { since };
                 if result.is_ok() {
-                    self.record = self.finalized();
+                    self.record = self.record.finalized();
                     out.push(Out::Send(self.status()));
                 }
             }

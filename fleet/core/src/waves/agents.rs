@@ -10,7 +10,7 @@ use dhow_types::Time;
 use super::{
     Activity, Controls, Limit, Member, Order, Progress, Record, Rollout, Settings, Status, Window, most_common,
 };
-use crate::{Phase, Reason, Report, Request, Version, wire};
+use crate::{FIRMWARE_LABEL, Phase, Reason, Report, Request, Version, wire};
 
 /// The name of the kind.
 pub const KIND: &str = "AgentUpdate";
@@ -61,7 +61,7 @@ impl Spec {
         let settings = Settings::of_agent_update(update, &mut faults);
         let controls = Controls::of(update, &mut faults);
         let trial_seconds = meta::int(update, "spec.trialSeconds").and_then(|seconds| u64::try_from(seconds).ok());
-        let scope = node_selector(update).to_string();
+        let scope = written_selector(update).to_string();
         match version {
             Some(version) if faults.is_empty() => Ok(Self { version, scope, trial_seconds, settings, controls }),
             _ => Err(faults),
@@ -69,8 +69,18 @@ impl Spec {
     }
 }
 
-/// Returns the selector for the nodes of an AgentUpdate.
+/// Returns the selector for the nodes of an AgentUpdate. One for Dhow's own releases leaves out nodes with firmware.
 pub fn node_selector(update: &Tree) -> LabelSelector {
+    let selector = written_selector(update);
+    if firmware(update).is_some() { selector } else { selector.without(FIRMWARE_LABEL) }
+}
+
+/// Returns the name of the firmware whose versions an AgentUpdate means, unless it means those of Dhow.
+pub fn firmware(update: &Tree) -> Option<String> {
+    written_selector(update).required().find(|(key, _)| *key == FIRMWARE_LABEL).map(|(_, name)| name.to_owned())
+}
+
+fn written_selector(update: &Tree) -> LabelSelector {
     meta::at(update, "spec.nodeSelector").map_or_else(LabelSelector::everything, |tree| {
         LabelSelector::from_tree(tree).unwrap_or_else(|_| LabelSelector::nothing())
     })

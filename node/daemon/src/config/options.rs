@@ -2,7 +2,6 @@
 
 use crate::last_known::secret_key::KeepSecrets;
 use crate::logs::LogConfig;
-use crate::update::Updates;
 use crate::volumes::shares::Shares;
 
 /// Options for [`Node::start_with`](crate::Node::start_with). Start from the default and set fields.
@@ -18,15 +17,6 @@ pub struct StartOptions {
     /// Moves the ports on the node's address to the address that replaces it on the same interface, as after a new DHCP
     /// lease. By default they stay on the configured address.
     pub move_ports: bool,
-    /// For the `dhow` binary: accepts connections once the node is ready.
-    #[doc(hidden)]
-    pub ready_address: Option<std::net::SocketAddr>,
-    /// For the `dhow` binary. An embedded node only reports its version.
-    #[doc(hidden)]
-    pub updates: Updates,
-    /// For the `dhow` binary: the listening sockets of the process that this one replaces.
-    #[doc(hidden)]
-    pub inherited: Option<dhow_switch::InheritedSockets>,
     /// Address ranges outside the cluster that Pods cannot reach, except for the API and listed outer Services.
     pub deny_egress: Vec<dhow_mesh::Cidr>,
     /// The interval at which the node verifies its volumes, snapshots and images: 24 hours by default, and at least a

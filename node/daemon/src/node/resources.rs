@@ -21,7 +21,9 @@ use crate::cluster::disconnection::LastDisconnection;
 use crate::cluster::site::Site;
 use crate::cluster::{server_choice, tls};
 use crate::compiled::by_control_node;
-use crate::config::{Compile, Config};
+use crate::config::Compile;
+use crate::config::member::Member;
+use crate::config::settings::Settings;
 use crate::error::NodeError;
 use crate::faults::Faults;
 use crate::feed::Feed;
@@ -79,8 +81,8 @@ pub(super) struct ControlPlane {
 
 impl ControlPlane {
     /// Creates the list of control nodes and the API client that uses it.
-    pub(super) fn new(config: &Config, layout: &Layout) -> Result<Self, NodeError> {
-        let (client, nodes) = api_client(config, layout)?;
+    pub(super) fn new(member: &Member, layout: &Layout) -> Result<Self, NodeError> {
+        let (client, nodes) = api_client(member, layout)?;
         Ok(Self {
             feed: Feed::new(client.clone()),
             client,
@@ -88,16 +90,16 @@ impl ControlPlane {
             site: Site::default(),
             disconnection: LastDisconnection::default(),
             faults: Faults::default(),
-            trusted: watch::Sender::new(config.ca_pem.clone()),
+            trusted: watch::Sender::new(member.ca_pem.clone()),
         })
     }
 }
 
 /// Returns a client of all control nodes that the last start knew.
-pub(super) fn api_client(config: &Config, layout: &Layout) -> Result<(Client, ControlNodes), NodeError> {
-    let joined = JoinedServer { url: config.client.server.clone(), quic: config.control_quic.clone() };
-    let nodes = ControlNodes::new(config.name.clone(), joined, &layout.servers());
-    let client = Client::new(config.client.clone())?;
+pub(super) fn api_client(member: &Member, layout: &Layout) -> Result<(Client, ControlNodes), NodeError> {
+    let joined = JoinedServer { url: member.client.server.clone(), quic: member.control_quic.clone() };
+    let nodes = ControlNodes::new(member.name.clone(), joined, &layout.servers());
+    let client = Client::new(member.client.clone())?;
     // Before any of them has been reached: the one that the node joined through may be gone.
     client.set_servers(&nodes.urls())?;
     client.require_generation(server_choice::saved_generation(&layout.generation()));
@@ -105,6 +107,7 @@ pub(super) fn api_client(config: &Config, layout: &Layout) -> Result<(Client, Co
 }
 
 /// The Pod network and the links to other nodes.
+#[derive(Clone)]
 pub(super) struct Network {
     /// The node's address at start-up.
     pub(super) ip: IpAddr,
@@ -117,14 +120,16 @@ pub(super) struct Network {
 impl Network {
     /// Binds the QUIC endpoint. Also returns the incoming streams for the kubelet API.
     pub(super) async fn open(
-        config: &Config,
+        member: &Member,
+        configured_ip: IpAddr,
         ip: IpAddr,
+        data_dir: &Path,
         client: &Client,
     ) -> Result<(Self, mpsc::Receiver<KubeletStream>), NodeError> {
-        let tls = tls(&config.ca_pem, &config.identity);
-        let endpoint = address::bind(config.node_ip, ip, &tls, &config.data_dir)?;
+        let tls = tls(&member.ca_pem, &member.identity);
+        let endpoint = address::bind(configured_ip, ip, &tls, data_dir)?;
         let key = KeyId::of_certificate_pem(&tls.cert_pem).map_err(|err| QuicError::Identity(err.to_string()))?;
-        let switch = Switch::new(switch_config(&config.name, ip, addresses_of(client.server()).await));
+        let switch = Switch::new(switch_config(&member.name, ip, addresses_of(client.server()).await));
         #[expect(clippy::disallowed_methods, reason = "each stream is handed to a task at once")]
         let (accepted, streams) = mpsc::channel(KUBELET_QUEUE_MAX);
         let fabric = Fabric::start(endpoint.clone(), switch.clone(), accepted);
@@ -142,12 +147,11 @@ impl Network {
 }
 
 pub(super) fn start_engine(
-    config: &Config,
+    config: &Settings,
     control: &ControlPlane,
     late: &LateCredentials,
     layout: &Layout,
     downloads: Downloads,
-    updates: &Updates,
 ) -> Result<Engine, NodeError> {
     let compiler = match config.compile.clone() {
         Compile::Here(compiler) => compiler,
@@ -158,7 +162,7 @@ pub(super) fn start_engine(
     Ok(Engine::new(dhow_engine::Config {
         compiler,
         code: config.code,
-        keep_other_code: matches!(updates, Updates::On(..)),
+        keep_other_code: matches!(config.updates, Updates::On(..)),
         interfaces: config.interfaces.clone(),
         buckets: Some(Arc::new(Buckets::new(control.client.clone()))),
         api_access: Some(Arc::new(AccessFiles::new(late.clone()))),

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, watch};
 use super::own_ports::{Bound, OwnPorts};
 use super::resources::{ControlPlane, DataDir, Network, start_engine};
 use super::revocation::Revocation;
+use super::teardown::{Running, Teardown};
 use super::wiring::StartUp;
 use super::{Node, TaskGroups};
 use crate::address::{Follower, Ports, both_addresses, own_address};
@@ -23,8 +24,8 @@ use crate::cluster::control_nodes::LinkParts;
 use crate::cluster::register::{Capacity, Registration};
 use crate::cluster::renew::Renewal;
 use crate::cluster::{join, server_choice};
-use crate::config::Config;
-use crate::config::options::StartOptions;
+use crate::config::member::Member;
+use crate::config::settings::{Addresses, Settings};
 use crate::containers::mqtt_home::stranded::Reporter;
 use crate::error::NodeError;
 use crate::events::Recorder;
@@ -52,56 +53,54 @@ use crate::storage::reclaim::reclaim_volumes;
 use crate::storage::scrub::Scrub;
 use crate::storage::usage::report_usage;
 
-/// Opens the node's resources, builds its parts and starts their tasks.
-pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node, NodeError> {
-    let StartOptions {
-        logs,
-        shares,
-        keep_secrets,
-        move_ports,
-        deny_egress,
-        updates,
-        inherited,
-        ready_address,
-        scrub_period,
-    } = options;
-    BUILT.check(&config, &logs)?;
-
-    // Resources. Only these steps can fail.
-    let ip = own_address(config.node_ip);
-    let hardware = Hardware::new(&config.interfaces).map_err(NodeError::Hardware)?;
-    let data = DataDir::open(&config.data_dir, &keep_secrets).await?;
+/// Refuses settings with which the node cannot start, whatever the state of its machine.
+pub(crate) fn check(config: &Settings) -> Result<(), NodeError> {
+    BUILT.check(config)?;
+    Hardware::new(&config.interfaces).map_err(NodeError::Hardware)?;
     // The proxy does not authenticate its clients.
-    if let Some(address) = config.proxy_address.filter(|address| !address.ip().is_loopback()) {
-        return Err(NodeError::ProxyOpen(address));
+    match config.proxy_address.filter(|address| !address.ip().is_loopback()) {
+        Some(address) => Err(NodeError::ProxyOpen(address)),
+        None => Ok(()),
     }
+}
+
+/// Opens the node's resources, builds its parts and starts their tasks. The settings have passed [`check`].
+pub(crate) async fn start(member: Member, addresses: Addresses, mut config: Settings) -> Result<Node, NodeError> {
+    // Resources. Only these steps can fail.
+    let ip = own_address(addresses.node_ip);
+    let hardware = Hardware::new(&config.interfaces).map_err(NodeError::Hardware)?;
+    let data = DataDir::open(&config.data_dir, &config.keep_secrets).await?;
     let mut own_ports = OwnPorts::default();
     let mut listen = |address| own_ports.bind(address).and_then(Bound::listen);
     let metrics =
         config.metrics_address.map(|address| listen(address).map_err(|source| NodeError::Metrics { address, source }));
     let proxy =
         config.proxy_address.map(|address| listen(address).map_err(|source| NodeError::Proxy { address, source }));
-    let probes =
-        ready_address.map(|address| own_ports.bind(address).map_err(|source| NodeError::ReadyPort { address, source }));
+    let probes = config
+        .ready_address
+        .map(|address| own_ports.bind(address).map_err(|source| NodeError::ReadyPort { address, source }));
     let (metrics_listener, proxy_listener, probes) = (metrics.transpose()?, proxy.transpose()?, probes.transpose()?);
-    let control = ControlPlane::new(&config, &data.layout)?;
+    let control = ControlPlane::new(&member, &data.layout)?;
     let credentials = LateCredentials::default();
     let store = Store::open(data.layout.images()).map_err(NodeError::Images)?;
-    let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads(), &updates)?;
-    engine.volumes().set_allows_new_formats(updates.allows_new_formats());
+    let engine = start_engine(&config, &control, &credentials, &data.layout, store.downloads())?;
+    engine.volumes().set_allows_new_formats(config.updates.allows_new_formats());
     engine.volumes().keep_records_in(data.layout.local_volumes(), data.checksums_generation);
-    let (network, kubelet_streams) = Network::open(&config, ip, &control.client).await?;
+    let (network, kubelet_streams) =
+        Network::open(&member, addresses.node_ip, ip, &config.data_dir, &control.client).await?;
     let capacity = Capacity { extended: hardware.advertise(&config.data_dir), ..Capacity::of_host(&config.data_dir) };
-    if let Some(inherited) = inherited {
+    if let Some(inherited) = config.inherited.take() {
         network.switch.resume(inherited);
     }
-    network.switch.deny_egress(deny_egress);
+    network.switch.deny_egress(config.deny_egress.clone());
+    network.switch.allow_loopback_ports(&config.loopback_ports);
     network.switch.limit_buffers(capacity.allocatable_memory());
     let (counters, tasks) = (Arc::default(), TaskGroups::new());
-    let node = StartUp { config, data, control, network, engine, capacity, counters, tasks, updates };
+    let shares = std::mem::take(&mut config.shares);
+    let node = StartUp { member, addresses, config, data, control, network, engine, capacity, counters, tasks };
 
     // Parts.
-    let logs = node.start_logs(logs);
+    let logs = node.start_logs(node.config.logs.clone());
     let mounter = node.mounter(store, shares);
     let events = node.start_events();
     let containers = node.containers(mounter, hardware, logs, events);
@@ -126,9 +125,10 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let (refused, refusals) = watch::channel(false);
     node.follow_contact(refusals.clone());
     node.renew_certificate(refusals);
-    let quic = node.follow_address(move_ports);
+    let quic = node.follow_address();
     let registration = node.registration(&pods, &feeder.derived, &ingress, quic, refused);
-    let (ready, revocation) = (registration.ready.subscribe(), Revocation::of(&registration));
+    let ready = registration.ready.subscribe();
+    let revocation = Revocation::start(&registration, node.data.last_known.clone(), &node.tasks.background);
     if let Some(probes) = probes {
         let (stop, answer) = (node.tasks.serving.stop_token(), probes.answer_probes(ready.clone()));
         node.tasks.serving.spawn("ready port", async move {
@@ -145,30 +145,40 @@ pub(super) async fn start(config: Config, options: StartOptions) -> Result<Node,
     let scrub = Scrub {
         storage: storage.clone(),
         images: containers.images.store().clone(),
-        period: scrub_period,
+        period: node.config.scrub_period,
         annotations: feeder.derived.annotations.subscribe(),
     };
     node.launch(Launch { registration, feeder, storage, scrub, refresh, changed_pods, pods: pods.clone(), hold });
 
-    let StartUp { data, control, network, tasks, .. } = node;
-    Ok(Node { pods, tasks, network, control, node_ports, metrics, proxy, ready, revocation, lock: data.lock })
+    let StartUp { member, data, control, network, tasks, .. } = node;
+    let links = control.nodes.links();
+    let teardown = Teardown::new(Running {
+        pods: pods.clone(),
+        tasks,
+        network: network.clone(),
+        _control: control,
+        node_ports,
+        runtime: tokio::runtime::Handle::current(),
+        lock: Arc::new(data.lock),
+    });
+    Ok(Node { name: member.name, pods, network, links, metrics, proxy, ready, revocation, teardown })
 }
 
 impl StartUp {
     fn start_logs(&self, config: LogConfig) -> Logs {
-        Logs::start(config, &self.data.layout, &self.config.name, &self.data.last_known, &self.tasks.background)
+        Logs::start(config, &self.data.layout, &self.member.name, &self.data.last_known, &self.tasks.background)
     }
 
     fn start_events(&self) -> Recorder {
-        let (client, node) = (self.control.client.clone(), self.config.name.clone());
+        let (client, node) = (self.control.client.clone(), self.member.name.clone());
         Recorder::start(&self.tasks.background, client, node, self.data.last_known.clone())
     }
 
     fn open_node_ports(&self) -> Option<NodePorts> {
         let (switch, tasks) = (&self.network.switch, &self.tasks.background);
         // Ingresses have the first claim to ports 80 and 443.
-        switch.hold_web_ports(self.config.node_port_ip.is_some());
-        let ips = both_addresses(self.config.node_port_ip?);
+        switch.hold_web_ports(self.addresses.node_port_ip.is_some());
+        let ips = both_addresses(self.addresses.node_port_ip?);
         let (node_ports, events) = NodePorts::start(switch, ips);
         tasks.spawn("node port events", report_node_ports(events, tasks.stop_token()));
         tasks.spawn("health checks", health_checks::serve(switch.clone(), ips, tasks.stop_token()));
@@ -187,7 +197,7 @@ impl StartUp {
         let Network { endpoint, fabric, switch, .. } = &self.network;
         let TaskGroups { serving, background, .. } = &self.tasks;
         let stop = || background.stop_token();
-        background.spawn("path events", report_paths(fabric.paths(), client.clone(), self.config.name.clone(), stop()));
+        background.spawn("path events", report_paths(fabric.paths(), client.clone(), self.member.name.clone(), stop()));
         background.spawn("site", site.clone().follow(client.clone(), stop()));
         let parts = LinkParts {
             endpoint: endpoint.clone(),
@@ -224,7 +234,7 @@ impl StartUp {
         let stop = || tasks.stop_token();
         let duties = || tasks.duties().clone();
         tasks.spawn("control nodes", nodes.clone().publish(client.clone(), layout.servers(), duties(), stop()));
-        let choice = server_choice::run(client.clone(), nodes.clone(), site.clone(), self.config.name.clone(), stop());
+        let choice = server_choice::run(client.clone(), nodes.clone(), site.clone(), self.member.name.clone(), stop());
         tasks.spawn("server choice", choice);
         tasks
             .spawn("generation", server_choice::save_generation(client.clone(), layout.generation(), duties(), stop()));
@@ -258,7 +268,7 @@ impl StartUp {
         let renewal = Renewal {
             client: self.control.client.clone(),
             endpoint: self.network.endpoint.clone(),
-            identity: self.config.identity.clone(),
+            identity: self.member.identity.clone(),
             trusted: self.control.trusted.clone(),
             announced: self.control.nodes.ca_bundle(),
             kept: join::kept(&self.config.data_dir),
@@ -270,12 +280,12 @@ impl StartUp {
     }
 
     /// Returns the current address of the QUIC endpoint.
-    fn follow_address(&self, move_ports: bool) -> watch::Receiver<SocketAddr> {
+    fn follow_address(&self) -> watch::Receiver<SocketAddr> {
         let (published, quic) = watch::channel(self.network.endpoint.local_addr());
-        let ports = match self.config.node_ip {
+        let ports = match self.addresses.node_ip {
             ip if ip.is_unspecified() => Ports::Everywhere,
-            _ if move_ports => Ports::Moving,
-            ip if [self.config.node_port_ip, self.config.host_port_ip].contains(&Some(ip)) => Ports::Fixed,
+            _ if self.addresses.move_ports => Ports::Moving,
+            ip if [self.addresses.node_port_ip, self.addresses.host_port_ip].contains(&Some(ip)) => Ports::Fixed,
             _ => Ports::Elsewhere,
         };
         let follower = Follower {
@@ -292,7 +302,7 @@ impl StartUp {
 
     fn serve_ingress(&self, ingress: Ingress, node_ports: Option<&NodePorts>) {
         let config = dhow_ingress::Config {
-            ips: both_addresses(self.config.node_port_ip.unwrap_or(Ipv4Addr::LOCALHOST.into())),
+            ips: both_addresses(self.addresses.node_port_ip.unwrap_or(Ipv4Addr::LOCALHOST.into())),
             ports: self.config.ingress_ports.clone(),
             settings: self.config.ingress.clone(),
             errors: self.counters.proxy_errors(),
@@ -380,7 +390,7 @@ impl Launch {
             if is_offline && stop.or(registration.register(Some(&cidr))).await.is_none() {
                 return;
             }
-            registration.keep(stop).await;
+            registration.keep(&cidr, stop).await;
         });
     }
 }

@@ -12,7 +12,9 @@ use super::TaskGroups;
 use super::resources::{ControlPlane, DataDir, Network};
 use crate::address::both_addresses;
 use crate::cluster::register::{Capacity, Registration};
-use crate::config::{Compile, Config};
+use crate::config::Compile;
+use crate::config::member::Member;
+use crate::config::settings::{Addresses, Settings};
 use crate::containers::Containers;
 use crate::containers::slots::Slots;
 use crate::counters::Counters;
@@ -56,7 +58,9 @@ use crate::volumes::tokens::Tokens;
 
 /// The opened resources from which the parts are built. It exists only during start-up.
 pub(super) struct StartUp {
-    pub(super) config: Config,
+    pub(super) member: Member,
+    pub(super) addresses: Addresses,
+    pub(super) config: Settings,
     pub(super) data: DataDir,
     pub(super) control: ControlPlane,
     pub(super) network: Network,
@@ -64,7 +68,6 @@ pub(super) struct StartUp {
     pub(super) capacity: Capacity,
     pub(super) counters: Arc<Counters>,
     pub(super) tasks: TaskGroups,
-    pub(super) updates: Updates,
 }
 
 impl StartUp {
@@ -99,7 +102,7 @@ impl StartUp {
             allocatable_memory: signed(self.capacity.allocatable_memory()),
             allocatable_storage: signed(self.capacity.storage),
             limits_since: limits_since(self.data.layout.root(), dhow_tasks::now()),
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
             switch: self.network.switch.clone(),
         }
     }
@@ -155,7 +158,7 @@ impl StartUp {
             volume_sizes: containers.volume_sizes.clone(),
             reported: Reported::default(),
             duties: self.tasks.background.duties().clone(),
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
             client: self.control.client.clone(),
             feed: self.control.feed.clone(),
             layout: self.data.layout.clone(),
@@ -173,7 +176,7 @@ impl StartUp {
             roster: self.network.fabric.roster(),
             site_peers: self.network.fabric.site_peers(),
             service_links: containers.service_links.clone(),
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
             site: self.control.site.clone(),
             control: self.control.nodes.clone(),
             images: containers.images.clone(),
@@ -183,7 +186,7 @@ impl StartUp {
         Feeder {
             has_shares: containers.mounter.shares.features().next().is_some(),
             feed: self.control.feed.clone(),
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
             client: self.control.client.clone(),
             site: self.control.site.clone(),
             last_known: self.data.last_known.clone(),
@@ -196,11 +199,11 @@ impl StartUp {
     }
 
     pub(super) fn ingress(&self, derived: &Derived) -> Ingress {
-        let annotations = [INGRESS_PORTS, SERVICE_PORTS].into_iter().filter(|_| self.config.node_port_ip.is_some());
+        let annotations = [INGRESS_PORTS, SERVICE_PORTS].into_iter().filter(|_| self.addresses.node_port_ip.is_some());
         Ingress {
             host_ports: watch::Sender::new(annotations.map(|name| (name, String::new())).collect()),
             selection: derived.ingress_selection.subscribe(),
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
             client: self.control.client.clone(),
             feed: self.control.feed.clone(),
             last_known: self.data.last_known.clone(),
@@ -210,7 +213,7 @@ impl StartUp {
 
     pub(super) fn pods(&self, containers: &Arc<Containers>, derived: &Derived, refresh: Refresh) -> Arc<Pods> {
         let set_up = SandboxSetUp {
-            host_port_ips: self.config.host_port_ip.map(both_addresses),
+            host_port_ips: self.addresses.host_port_ip.map(both_addresses),
             refresh,
             sandboxes: containers.sandboxes.clone(),
             mounter: containers.mounter.clone(),
@@ -256,7 +259,7 @@ impl StartUp {
             layout: self.data.layout.clone(),
             sandboxes: containers.sandboxes.clone(),
             client: self.control.client.clone(),
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
         };
         let (evictor, pressure) = measure_at_start(self.config.eviction.clone(), &self.data.layout);
         Arc::new(Monitor {
@@ -312,17 +315,17 @@ impl StartUp {
             counters: self.counters.clone(),
             switch: self.network.switch.clone(),
             layout: self.data.layout.clone(),
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
         })
     }
 
     pub(super) fn updater(&self, pods: &Pods, derived: &Derived, registration: &Registration) -> Option<Driver> {
-        let Updates::On(link, variant, keys) = &self.updates else { return None };
-        let versions = Versions::new(&self.config.data_dir);
+        let Updates::On(link, variant, keys) = &self.config.updates else { return None };
+        let versions = Versions::of(&self.config.data_dir, variant);
         let preparation = Preparation {
             keys: Arc::new(Keyring::open(&versions, keys).into()),
             versions,
-            variant: *variant,
+            variant: variant.clone(),
             thresholds: self.config.eviction.clone(),
             client: self.control.client.clone(),
             store: pods.containers.images.store().clone(),
@@ -332,7 +335,7 @@ impl StartUp {
         Some(Driver {
             link: link.clone(),
             preparation,
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
             annotations: derived.annotations.subscribe(),
             ready: registration.ready.subscribe(),
             heard: registration.heard.subscribe(),
@@ -351,10 +354,10 @@ impl StartUp {
     ) -> Registration {
         Registration {
             client: self.control.client.clone(),
-            node: self.config.name.clone(),
+            node: self.member.name.clone(),
             key: self.network.key.clone(),
             labels: self.config.labels.clone(),
-            fixed_report: self.updates.fixed_report(),
+            fixed_report: self.config.updates.fixed_report(),
             volume_features: features::announced(&pods.containers.mounter.shares),
             volumes: self.engine.volumes().clone(),
             announced_new_formats: self.engine.volumes().allows_new_formats(),

@@ -11,10 +11,9 @@ use dhow_types::IpPair;
 
 use crate::events::Recorder;
 
-/// Opens a Pod's host ports on `ips`, until the result is dropped.
+/// Opens a Pod's host ports on `ips`, until the result is dropped. Without addresses, an Event says why not.
 pub(crate) fn open(ips: Option<IpPair>, events: &Recorder, pod: &Pod, net: &PodNet) -> HostPorts {
-    let Some(ips) = ips else { return HostPorts::default() };
-    let ports = host_ports(pod, ips);
+    let ports = host_ports(pod, ips.unwrap_or(IpAddr::from(Ipv4Addr::UNSPECIFIED).into()));
     if ports.is_empty() {
         return HostPorts::default();
     }
@@ -23,18 +22,25 @@ pub(crate) fn open(ips: Option<IpPair>, events: &Recorder, pod: &Pod, net: &PodN
     let identity = net.identity();
     let (uid, namespace, name) = (identity.uid.clone(), identity.namespace.clone(), identity.name.clone());
     let (pod, events) = (PodRef { uid, namespace, name }, events.clone());
-    HostPorts::open(net, ports, since, move |HostPort { proto, at, .. }, event| {
-        let (reason, message) = match event {
-            HostPortEvent::Moved(to) => {
-                let why = "the node's process is not permitted to bind ports below 1024";
-                ("HostPortMoved", format!("hostPort {}/{proto} is open at {to} instead: {why}", at.port()))
-            }
-            HostPortEvent::Failed(error) => {
-                ("HostPortUnavailable", format!("cannot open hostPort {at}/{proto} on this node yet: {error}"))
-            }
-        };
-        let (field, kind) = (String::new(), EventKind::Warning);
-        events.record(PodEvent { pod: pod.clone(), field, kind, reason, message, at: now() });
+    let warn = move |reason, message| {
+        let kind = EventKind::Warning;
+        events.record(PodEvent { pod: pod.clone(), field: String::new(), kind, reason, message, at: now() });
+    };
+    if ips.is_none() {
+        let why =
+            "the program that embeds this node opens no ports; see `Builder::close_ports` or `Config::host_port_ip`";
+        let HostPort { proto, at, .. } = &ports[0];
+        warn("HostPortUnavailable", format!("cannot open hostPort {}/{proto}: {why}", at.port()));
+        return HostPorts::default();
+    }
+    HostPorts::open(net, ports, since, move |HostPort { proto, at, .. }, event| match event {
+        HostPortEvent::Moved(to) => {
+            let why = "the node's process is not permitted to bind ports below 1024";
+            warn("HostPortMoved", format!("hostPort {}/{proto} is open at {to} instead: {why}", at.port()));
+        }
+        HostPortEvent::Failed(error) => {
+            warn("HostPortUnavailable", format!("cannot open hostPort {at}/{proto} on this node yet: {error}"));
+        }
     })
 }
 

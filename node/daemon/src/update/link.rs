@@ -1,20 +1,23 @@
 //! A child's end of the socket to its parent.
 
+use std::collections::VecDeque;
 use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use dhow_fleet::Reason;
 use dhow_fleet::update::starter::ALIVE_EVERY_MS;
-use dhow_fleet::update::{KEEPS_SOCKETS_SINCE, Message, Problem, Status};
+use dhow_fleet::update::{KEEPS_SOCKETS_SINCE, Message, Problem, Status, Trial};
+use dhow_fleet::{Failure, Reason};
 use dhow_tasks::Tasks;
+use dhow_types::Chain;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
 use super::channel::{self, Channel};
 use super::{DATA_LEVEL, own_description, to_json};
+use crate::error::NodeError;
 
 /// An agent's link to its starter. Cheap to clone.
 #[derive(Clone)]
@@ -22,13 +25,26 @@ pub struct StarterLink {
     pub(super) status: watch::Receiver<Status>,
     outbox: Arc<Outbox>,
     /// The link outlives the node, so that a slow start or stop does not look like a hang.
-    _tasks: Tasks,
+    _tasks: Option<Tasks>,
 }
 
 #[derive(Default)]
-struct Outbox {
-    messages: Mutex<Vec<Message>>,
+pub(super) struct Outbox {
+    messages: Mutex<VecDeque<Message>>,
     filled: Notify,
+}
+
+impl Outbox {
+    /// Waits for the oldest message. Cancel-safe.
+    pub(super) async fn next(&self) -> Message {
+        loop {
+            let oldest = self.messages.lock().pop_front();
+            match oldest {
+                Some(message) => return message,
+                None => self.filled.notified().await,
+            }
+        }
+    }
 }
 
 impl StarterLink {
@@ -48,7 +64,26 @@ impl StarterLink {
         channel.send(&to_json(&Message::Waiting(starting)));
         let (outbox, tasks) = (Arc::<Outbox>::default(), Tasks::new("starter"));
         tasks.spawn("link", keep(channel, sender, outbox.clone()));
-        Ok((Self { status, outbox, _tasks: tasks }, inherited))
+        Ok((Self { status, outbox, _tasks: Some(tasks) }, inherited))
+    }
+
+    /// Returns a link to an installer in this process.
+    pub(super) fn in_process(status: watch::Receiver<Status>, outbox: Arc<Outbox>) -> Self {
+        Self { status, outbox, _tasks: None }
+    }
+
+    pub(crate) fn must_stop(&self) -> bool {
+        self.status.borrow().stop
+    }
+
+    /// Tells an installer that the node cannot start. Returns whether a restart takes this version back.
+    pub(crate) async fn fail_trial(&self, error: &NodeError) -> bool {
+        let trial = self.status.borrow().trial.clone();
+        if let Some(Trial { binary, .. }) = trial {
+            let message = format!("the node did not start: {}", Chain(error));
+            self.send(Message::Failed(Failure::new(binary.version, binary.attempt, Reason::Exited, &message, "")));
+        }
+        self.status.clone().wait_for(|status| status.trial.is_none()).await.is_ok_and(|status| status.stop)
     }
 
     /// Waits until the agent must make way for another one, or the starter is gone.
@@ -78,7 +113,7 @@ impl StarterLink {
     }
 
     pub(super) fn send(&self, message: Message) {
-        self.outbox.messages.lock().push(message);
+        self.outbox.messages.lock().push_back(message);
         self.outbox.filled.notify_one();
     }
 }

@@ -73,6 +73,12 @@ impl Preparation {
     /// May be dropped at any time. The next call continues.
     pub(super) async fn run(&self, request: Request, status: Status) -> Result<Binary, Problem> {
         let Request { version, attempt, .. } = request;
+        if self.variant.firmware().is_some() {
+            let is_on_device = status.record.previous.is_some_and(|previous| previous.version == version);
+            let sha256 = if is_on_device { String::new() } else { self.download(&version).await? };
+            // Firmware tells its level only when it runs.
+            return Ok(Binary { version, sha256, data_level: 0, attempt });
+        }
         let (program, sha256) = if version == status.installed {
             (PathBuf::from(format!("/proc/{}/exe", std::env::var(STARTER_ENV).unwrap_or_default())), String::new())
         } else {
@@ -104,12 +110,13 @@ impl Preparation {
         if let Some(sha256) = stored.await? {
             return Ok(sha256);
         }
-        self.check_room()?;
-        let build = Build { version: version.to_string(), variant: self.variant, architecture: ARCH.to_owned() };
+        let build =
+            Build { version: version.to_string(), variant: self.variant.clone(), architecture: ARCH.to_owned() };
+        self.check_room(self.room_for(&build).await?)?;
         let keys: Vec<ReleaseKey> =
             self.keys.lock().trusted.values().filter_map(|pem| ReleaseKey::from_pem(pem.as_bytes()).ok()).collect();
         let fetched = release::fetch(&self.store, &self.client, &keys, &build, &self.versions.binary(version)).await;
-        let fetched = fetched.map_err(|err| Problem { reason: reason_of(&err), message: Chain(&err).to_string() })?;
+        let fetched = fetched.map_err(|err| problem_of(&err))?;
         let (versions, version, keys, sha256) =
             (self.versions.clone(), version.clone(), self.keys.clone(), fetched.sha256.clone());
         on_disk(Box::new(move || {
@@ -121,9 +128,16 @@ impl Preparation {
         Ok(sha256)
     }
 
-    /// A download must not get Pods evicted. A binary and its archive take about 1.5 times the size of this one.
-    fn check_room(&self) -> Result<(), Problem> {
-        let needed = std::fs::metadata("/proc/self/exe").map_or(0, |own| own.len() / 2 * 3);
+    /// Returns the bytes that a download takes. A binary and its archive take about 1.5 times the size of this one.
+    async fn room_for(&self, build: &Build) -> Result<u64, Problem> {
+        if build.variant.firmware().is_some() {
+            return release::archive_bytes(&self.store, &self.client, build).await.map_err(|err| problem_of(&err));
+        }
+        Ok(std::fs::metadata("/proc/self/exe").map_or(0, |own| own.len() / 2 * 3))
+    }
+
+    /// A download must not get Pods evicted.
+    fn check_room(&self, needed: u64) -> Result<(), Problem> {
         let disk = self.versions.root.ancestors().find_map(host::file_system);
         let room = disk.map_or(u64::MAX, |disk| self.thresholds.room(Signal::Disk, disk.bytes));
         if room >= needed {
@@ -147,13 +161,14 @@ async fn on_disk(work: Box<dyn FnOnce() -> io::Result<Option<String>> + Send>) -
     result.map_err(|err| Problem { reason: Reason::Disk, message: format!("storing the release: {err}") })
 }
 
-fn reason_of(err: &ReleaseError) -> Reason {
-    match err {
+fn problem_of(err: &ReleaseError) -> Problem {
+    let reason = match err {
         _ if err.is_transient() => Reason::Download,
         ReleaseError::BadSignature { .. } => Reason::Signature,
         ReleaseError::Io { .. } => Reason::Disk,
         _ => Reason::Incompatible,
-    }
+    };
+    Problem { reason, message: Chain(err).to_string() }
 }
 
 /// Runs the binary with this agent's flags, which also shows that it accepts them.

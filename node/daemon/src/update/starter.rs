@@ -47,7 +47,7 @@ pub fn run_starter(data_dir: &Path, grace: Duration, agent: &Invocation) -> io::
     runtime.block_on(supervise(starter, &versions, agent))
 }
 
-fn lock(versions: &Versions) -> io::Result<Option<Lock>> {
+pub(super) fn lock(versions: &Versions) -> io::Result<Option<Lock>> {
     let began = Instant::now();
     loop {
         match versions.create().map_err(LockError::Io).and_then(|()| Lock::take(&versions.root)) {

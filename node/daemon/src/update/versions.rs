@@ -1,4 +1,5 @@
-//! The directory `updates`: the starter's record, the changes to the keys, and a directory for each stored version. All calls block.
+//! The directory `updates`: the starter's record or the installer's journal, the changes to the keys, and a directory for
+//! each stored version. All calls block.
 
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -6,17 +7,26 @@ use std::path::{Path, PathBuf};
 
 use dhow_files::{Access, mirrored};
 use dhow_fleet::Version;
+use dhow_fleet::update::installer::{JOURNAL_FORMAT, Journal};
 use dhow_fleet::update::keys::{KEYS_FORMAT, Keys};
 use dhow_fleet::update::{RECORD_FORMAT, Record};
+use dhow_image::release::Variant;
 
 #[derive(Clone)]
 pub(crate) struct Versions {
     pub(super) root: PathBuf,
+    /// The name of the file in a version's directory.
+    file: &'static str,
 }
 
 impl Versions {
     pub(crate) fn new(data_dir: &Path) -> Self {
-        Self { root: data_dir.join("updates") }
+        Self { root: data_dir.join("updates"), file: "dhow" }
+    }
+
+    pub(crate) fn of(data_dir: &Path, variant: &Variant) -> Self {
+        let versions = Self::new(data_dir);
+        if variant.firmware().is_some() { Self { file: "firmware", ..versions } } else { versions }
     }
 
     pub(super) fn create(&self) -> io::Result<()> {
@@ -29,27 +39,41 @@ impl Versions {
     }
 
     pub(super) fn binary(&self, version: &Version) -> PathBuf {
-        self.directory(version).join("dhow")
+        self.directory(version).join(self.file)
     }
 
     /// Returns the stored record. Without a readable one, the installed binary runs.
     pub(super) fn load(&self) -> Record {
-        fn decode(bytes: &[u8]) -> Option<Record> {
-            serde_json::from_slice::<Record>(bytes).ok().filter(|record| record.format == RECORD_FORMAT)
-        }
-        let read = mirrored::read(&self.root.join("record"), Access::Private, |bytes| decode(bytes).is_some());
-        if let Err(err) = &read
-            && err.kind() != io::ErrorKind::NotFound
-        {
-            tracing::warn!(%err, "cannot read `updates/record`; running the installed version");
-        }
-        read.ok().and_then(|bytes| decode(&bytes)).unwrap_or_default()
+        self.read("record", |record: &Record| record.format == RECORD_FORMAT).unwrap_or_default()
     }
 
     pub(super) fn save(&self, record: &Record) -> io::Result<()> {
+        self.write("record", &super::to_json(record))
+    }
+
+    pub(super) fn load_journal(&self) -> Option<Journal> {
+        self.read("journal", |journal: &Journal| journal.format == JOURNAL_FORMAT)
+    }
+
+    pub(super) fn save_journal(&self, journal: &Journal) -> io::Result<()> {
+        self.write("journal", &super::to_json(journal))
+    }
+
+    fn read<T: serde::de::DeserializeOwned>(&self, name: &str, is_known: fn(&T) -> bool) -> Option<T> {
+        let decode = |bytes: &[u8]| serde_json::from_slice(bytes).ok().filter(is_known);
+        let read = mirrored::read(&self.root.join(name), Access::Private, |bytes| decode(bytes).is_some());
+        if let Err(err) = &read
+            && err.kind() != io::ErrorKind::NotFound
+        {
+            tracing::warn!(%err, "cannot read `updates/{name}`; running the installed version");
+        }
+        decode(&read.ok()?)
+    }
+
+    fn write(&self, name: &str, json: &str) -> io::Result<()> {
         self.create()?;
         dhow_files::remove_unfinished(&self.root)?;
-        mirrored::write(&self.root.join("record"), super::to_json(record).as_bytes(), Access::Private)
+        mirrored::write(&self.root.join(name), json.as_bytes(), Access::Private)
     }
 
     /// Returns `None` if they are damaged. A retired key must not return for that.

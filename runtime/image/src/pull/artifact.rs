@@ -32,12 +32,20 @@ impl<'a> Artifact<'a> {
         self.layers.iter().filter_map(|layer| layer.annotations.get(TITLE).cloned()).collect()
     }
 
+    /// Returns the size of a file, or 0 without it.
+    pub(crate) fn size(&self, file: &str) -> u64 {
+        self.layer(file).map_or(0, |layer| layer.size)
+    }
+
+    fn layer(&self, file: &str) -> Option<&Descriptor> {
+        self.layers.iter().find(|layer| layer.annotations.get(TITLE).is_some_and(|title| title == file))
+    }
+
     /// Reads a small file by its name. The caller must verify the content.
     pub(crate) async fn read(&mut self, file: &str, bytes_max: usize) -> Result<Vec<u8>, PullError> {
-        let layer = self.layers.iter().find(|layer| layer.annotations.get(TITLE).is_some_and(|title| title == file));
-        let layer = layer.filter(|layer| layer.size <= bytes_max as u64);
+        let layer = self.layer(file).filter(|layer| layer.size <= bytes_max as u64).cloned();
         let layer = layer.ok_or_else(|| self.pull.corrupt(format!("it has no `{file}` of up to {bytes_max} bytes")))?;
-        self.pull.check(layer)?;
+        self.pull.check(&layer)?;
         self.pull.bytes(&format!("blobs/{}", layer.digest), "*/*", bytes_max).await
     }
 

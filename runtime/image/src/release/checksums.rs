@@ -50,13 +50,22 @@ impl ReleaseKey {
 }
 
 /// The binaries that a release has for each architecture.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Variant {
     Full,
     /// The agent without a compiler.
     Small,
     /// The small agent without the feature `services`.
     Slim,
+    /// An embedder's firmware with this name, which is a DNS label. Its archive is a file that Dhow does not unpack.
+    Firmware(String),
+}
+
+impl Variant {
+    /// Returns the name of the firmware, unless this is Dhow itself.
+    pub fn firmware(&self) -> Option<&str> {
+        if let Self::Firmware(name) = self { Some(name) } else { None }
+    }
 }
 
 /// One binary of a release.
@@ -71,22 +80,32 @@ pub struct Build {
 impl Build {
     /// The file name of its archive.
     pub fn archive(&self) -> String {
-        format!("{}.tar.xz", self.folder())
+        match &self.variant {
+            Variant::Firmware(name) => format!("{name}_{}_{}.firmware", self.version, self.architecture),
+            _ => format!("{}.tar.xz", self.folder()),
+        }
     }
 
     /// The top-level folder in its archive.
     pub(super) fn folder(&self) -> String {
         // Version 0.4 ignores a file with this suffix, but would take another prefix for a part of the version.
-        let (product, suffix) = match self.variant {
+        let (product, suffix) = match &self.variant {
             Variant::Full => ("dhow", ""),
             Variant::Small => ("dhow-agent", ""),
             Variant::Slim => ("dhow-agent", "-slim"),
+            Variant::Firmware(name) => (name.as_str(), ""),
         };
         format!("{product}-{}-{}-linux{suffix}", self.version, self.architecture)
     }
 
     /// The inverse of [`Self::archive`].
     pub(super) fn of_archive(name: &str) -> Option<Self> {
+        if let Some(rest) = name.strip_suffix(".firmware").filter(|rest| !rest.contains('/')) {
+            let (name, rest) = rest.split_once('_')?;
+            let (version, architecture) = rest.split_once('_')?;
+            let variant = Variant::Firmware(name.to_owned());
+            return Some(Self { version: version.to_owned(), variant, architecture: architecture.to_owned() });
+        }
         let (rest, suffix) = name.strip_prefix("dhow-").filter(|rest| !rest.contains('/'))?.rsplit_once("-linux")?;
         let (variant, rest) = match (rest.strip_prefix("agent-"), suffix) {
             (None, ".tar.xz") => (Variant::Full, rest),
@@ -145,9 +164,11 @@ mod tests {
             ("dhow-agent-1.0.0-rc.1-x86_64-linux-slim.tar.xz", Some(Variant::Slim)),
             ("dhow-1.0.0-rc.1-x86_64-linux-slim.tar.xz", None),
             ("dhow-agent-1.0.0-rc.1-x86_64-linux.tar", None),
+            ("green-house_1.0.0-rc.1_x86_64.firmware", Some(Variant::Firmware("green-house".into()))),
+            ("green-house-1.0.0-rc.1.firmware", None),
         ] {
             let build = |variant| Build { version: "1.0.0-rc.1".into(), variant, architecture: "x86_64".into() };
-            assert_eq!(Build::of_archive(name), variant.map(build), "{name}");
+            assert_eq!(Build::of_archive(name), variant.clone().map(build), "{name}");
             assert!(variant.is_none_or(|variant| build(variant).archive() == name), "{name}");
         }
     }

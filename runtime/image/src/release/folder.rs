@@ -25,6 +25,8 @@ const FILE: &str = "application/octet-stream";
 /// The files of a release folder that agents need.
 pub struct Release {
     pub version: String,
+    /// The name of the firmware, unless this is a release of Dhow.
+    pub firmware: Option<String>,
     reference: Reference,
     sums: Bytes,
     /// The signatures and the successors, by their file names.
@@ -68,15 +70,21 @@ impl Release {
             }
             archives.push((build, bytes));
         }
-        let Some(version) = archives.first().map(|(build, _)| build.version.clone()) else {
-            let why = "it has no `dhow[-agent]-VERSION-ARCH-linux.tar.xz` that its `SHA256SUMS` lists";
+        let Some(Build { version, variant, .. }) = archives.first().map(|(build, _)| build.clone()) else {
+            let why = "it has no `dhow[-agent]-VERSION-ARCH-linux.tar.xz` or `NAME_VERSION_ARCH.firmware` that its \
+                       `SHA256SUMS` lists";
             return Err(ReleaseError::invalid(dir.display(), why));
         };
         if let Some((other, _)) = archives.iter().find(|(build, _)| build.version != version) {
             let why = format!("it mixes versions {version} and {}; use a folder for each", other.version);
             return Err(ReleaseError::invalid(dir.display(), why));
         }
-        Ok(Self { reference: reference(&version)?, version, sums, files, archives })
+        if let Some((other, _)) = archives.iter().find(|(build, _)| build.variant.firmware() != variant.firmware()) {
+            let why = format!("`{}` belongs to another product; use a folder for each", other.archive());
+            return Err(ReleaseError::invalid(dir.display(), why));
+        }
+        let firmware = variant.firmware().map(str::to_owned);
+        Ok(Self { reference: reference(variant.firmware(), &version)?, firmware, version, sums, files, archives })
     }
 
     /// The builds in the folder, with the sizes of their archives.

@@ -10,8 +10,8 @@ use clap::Subcommand;
 use dhow_cli_core::members::bytes;
 use dhow_client::{PatchType, resource_path};
 use dhow_diagnosis::fleet::{self, Node, RolloutName};
-use dhow_fleet::RESTART_ANNOTATION;
 use dhow_fleet::waves::Operation;
+use dhow_fleet::{FIRMWARE_LABEL, RESTART_ANNOTATION};
 use dhow_image::release::{Release, ReleaseKey};
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -29,7 +29,7 @@ pub(crate) struct Args {
 enum Action {
     /// Show rollouts, and each Site with its nodes, versions and last contact
     Status(status::Args),
-    /// Push a signed release of Dhow to the cluster's registry
+    /// Push a signed release of Dhow, or of your firmware, to the cluster's registry
     Push {
         /// The folder with SHA256SUMS, SHA256SUMS.sig and the archives that your nodes need
         dir: PathBuf,
@@ -103,7 +103,8 @@ async fn push(dir: &Path, key: Option<&Path>, global: &Global) -> anyhow::Result
     for (build, size) in release.builds() {
         output::line(format!("pushed {} ({})", build.archive(), bytes(size)));
     }
-    output::note(format!("Roll it out with `dhow fleet update {}`", release.version));
+    let flags = release.firmware.map(|name| format!(" --name {name} -l {FIRMWARE_LABEL}={name}")).unwrap_or_default();
+    output::note(format!("Roll it out with `dhow fleet update {}{flags}`", release.version));
     Ok(())
 }
 

@@ -1,6 +1,5 @@
 //! `dhow agent`: runs a node that joins a control node.
 
-mod first_start;
 mod updates;
 
 use crate::flags::node::NodeArgs;
@@ -9,8 +8,8 @@ use crate::verbs::serve::Permanent;
 use crate::verbs::serve::restart::Restarts;
 use crate::{output, paths, signals};
 use anyhow::Context as _;
-use dhow_node::Node;
 use dhow_node::update::{Invocation, Role, StarterLink, Updates};
+use dhow_node::{Builder, Node};
 use dhow_spans::Tracer;
 use futures_util::future::OptionFuture;
 use std::path::PathBuf;
@@ -62,6 +61,14 @@ impl Args {
         self.data_dir.clone().map_or_else(paths::agent_data_dir, Ok)
     }
 
+    /// Returns a builder with the cluster, the node's name and its token.
+    fn identity(&self) -> anyhow::Result<Builder> {
+        let mut node = Builder::new(&self.server, self.data_dir()?);
+        node = self.name.iter().fold(node, Builder::name);
+        node = self.token.iter().fold(node, Builder::token);
+        Ok(self.token_file.iter().fold(node, Builder::token_file))
+    }
+
     /// Returns an exit code if this process had another role than the agent's, such as the starter's.
     pub(crate) fn run_other_role(&self, agent: &Invocation) -> anyhow::Result<Option<u8>> {
         self.updates.run_other_role(&self.data_dir()?, self.node.shutdown_grace(), agent)
@@ -70,19 +77,20 @@ impl Args {
 
 pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     if Role::of_process() == Role::Probe {
-        std::process::exit(i32::from(!probe(&args).await?));
+        std::process::exit(i32::from(!args.identity()?.probe().await?));
     }
     // From here on, a signal that killed the process would close the inherited sockets.
     let mut stop_signal = pin!(signals::stop_signal());
     let (updates, restarts) = args.updates.connect().await?;
     let spans = args.spans.start()?;
     let grace = args.node.shutdown_grace();
-    let (node, name) = tokio::select! {
+    let node = tokio::select! {
         started = start(&args, updates, &restarts, spans.tracer.clone()) => started?,
         signal = &mut stop_signal => return restarts.abandon_start(signal).await,
     };
     let serve = async {
-        ready(&node, &name).await;
+        let name = node.name();
+        ready(&node, name).await;
         let metrics = node.metrics_addr().map(|address| format!(", metrics at http://{address}/metrics"));
         let proxy = node.proxy_addr().map(|address| format!(", proxy at http://{address}"));
         output::announce(format!("ready: node {name}{}{}", metrics.unwrap_or_default(), proxy.unwrap_or_default()));
@@ -111,45 +119,20 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     std::process::exit(0)
 }
 
-/// Joins the cluster if necessary, and returns the running node with its name.
-async fn start(args: &Args, updates: Updates, restarts: &Restarts, spans: Tracer) -> anyhow::Result<(Node, String)> {
-    let mut options = args.node.options()?;
-    let data_dir = args.data_dir()?;
-    let name = first_start::name(args.name.as_deref(), &data_dir)?;
-    let joined = first_start::join(&args.server, args.token.as_deref(), args.token_file.as_deref(), &name, &data_dir)
-        .await
-        .with_context(|| format!("joining `{}` as node `{name}`", args.server))?;
-    let node_ip = match args.node.address(&data_dir).await {
-        Some(ip) => ip,
-        None => dhow_node::address_of_node(&args.server, &data_dir).await,
-    };
-    let mut config = dhow_node::Config::new(&name, joined, data_dir, node_ip);
-    let name = config.name.to_string();
-    config.spans = spans;
-    config.compile = dhow_node::Compile::ControlNode;
+/// Joins the cluster if necessary, and returns the running node.
+async fn start(args: &Args, updates: Updates, restarts: &Restarts, spans: Tracer) -> anyhow::Result<Node> {
+    let node = args.node.give_machine(args.node.configure(args.identity()?)?)?;
     #[cfg(feature = "compiler")]
-    {
-        config.compile = args.node.compile(&args.compile_limits);
-        if matches!(config.compile, dhow_node::Compile::ControlNode) && args.compile_limits.is_set() {
-            tracing::warn!(
-                "`--compile-memory` and `--compile-timeout` have no effect with `--compile control-node`; set them on \
-                 the control nodes"
-            );
-        }
+    let node = args.node.choose_compiler(node, &args.compile_limits);
+    #[cfg(feature = "compiler")]
+    if !args.node.compiles_here() && args.compile_limits.is_set() {
+        tracing::warn!(
+            "`--compile-memory` and `--compile-timeout` have no effect with `--compile control-node`; set them on the \
+             control nodes"
+        );
     }
-    args.node.give_machine(&mut config, &mut options)?;
-    (options.updates, options.move_ports) = (updates, !args.node.has_fixed_address());
-    options.inherited = restarts.inherited();
-    Ok((args.node.start(config, options).await?, name))
-}
-
-/// Tells the starter whether this version would reach a control node, while another one runs.
-async fn probe(args: &Args) -> anyhow::Result<bool> {
-    let data_dir = args.data_dir()?;
-    let name = first_start::name(args.name.as_deref(), &data_dir)?;
-    let joined = dhow_node::join(&args.server, None, &name, &data_dir).await?;
-    let config = dhow_node::Config::new(&name, joined, data_dir, std::net::Ipv4Addr::UNSPECIFIED.into());
-    Ok(Node::probe(&config).await)
+    let node = node.spans(spans).updates(updates).inherit(restarts.inherited());
+    node.start().await.with_context(|| format!("starting a node of `{}`", args.server))
 }
 
 /// Stops nodes, and gives their containers time to exit unless another signal arrives.

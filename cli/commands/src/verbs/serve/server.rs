@@ -161,7 +161,7 @@ impl ControlArgs {
         let token = self.token.clone().or(self.tokens.read()?.control).unwrap_or_default();
         config.join = self.join.clone().map(|server| Join { server, token });
         config.spans = spans.clone();
-        let compiler = self.compile_limits.compiler();
+        let compiler = self.compile_limits.limits().compiler();
         let refusals = Refusals::default();
         config.compile = Some(Compile::new(move |job| compile_for_agents(&compiler, &refusals, job)));
         config.packs_pods = self.scheduler_profile == SchedulerProfile::Pack;

@@ -11,7 +11,7 @@ use crate::{hardening, kubeconfig, output, paths, signals};
 use anyhow::{Context as _, ensure};
 use clap::builder::RangedU64ValueParser;
 use dhow_client::{Client, Event};
-use dhow_node::{JoinedIdentity, Node};
+use dhow_node::{Builder, JoinedIdentity, Node};
 use dhow_server::Server;
 use dhow_spans::Tracer;
 use serde_json::Value as Tree;
@@ -50,7 +50,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let mut stop = pin!(signals::stop_signal());
     let restarts = Restarts::new(dhow_node::update::systemd::take_sockets(), None);
     let spans = args.control.spans.start()?;
-    args.node.options()?;
+    // A mistake in the options is reported before the control node starts.
+    drop(args.node.configure(Builder::new("", &data_dir))?);
     let config = args.control.config(&data_dir, &spans.tracer)?;
     dhow_switch::descriptors::split_with_server();
     let (bind, mut nodes) = (config.bind, Vec::new());
@@ -172,18 +173,15 @@ fn node_names(args: &Args, Places { data_dir, .. }: &Places, server: &Server) ->
 async fn start_node(args: &Args, server: &Server, places: &Places, name: &str, first: bool) -> anyhow::Result<Node> {
     let identity = server.issue_node_identity(name).with_context(|| format!("the identity of node `{name}`"))?;
     let joined = JoinedIdentity { server: server.url(), ca_pem: server.ca_pem().to_owned(), identity };
-    let (dir, mut options) = (places.data_dir.join("nodes").join(name), args.node.options()?);
+    let dir = places.data_dir.join("nodes").join(name);
     let ip = args.node.address(&dir).await.unwrap_or(places.ip);
-    let mut config = dhow_node::Config::new(name, joined, dir, ip);
-    (config.spans, config.allow_file_images) = (places.spans.clone(), true);
-    config.compile = args.node.compile(&args.control.compile_limits);
+    let mut node = args.node.configure(Builder::new(server.url(), dir))?.joined(name, joined).node_ip(ip);
+    node = args.node.choose_compiler(node, &args.control.compile_limits);
     // All agents of the process share its addresses: one of them opens the node ports for all.
-    if first {
-        args.node.give_machine(&mut config, &mut options)?;
-    }
-    options.inherited.clone_from(&places.inherited);
-    options.updates = dhow_node::update::Updates::Off(dhow_fleet::Unable::ControlNode);
-    let node = args.node.start(config, options).await?;
+    node = if first { args.node.give_machine(node)? } else { node.only_host_ports() };
+    node = node.spans(places.spans.clone()).allow_file_images().inherit(places.inherited.clone());
+    node = node.updates(dhow_node::update::Updates::Off(dhow_fleet::Unable::ControlNode));
+    let node = node.start().await.with_context(|| format!("starting node `{name}`"))?;
     let routes = crate::project::host_ports::routes(&places.data_dir, &args.node.allow_loopback_ports)?;
     node.route_loopback_ports(Box::new(routes));
     Ok(node)

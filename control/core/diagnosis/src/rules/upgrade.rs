@@ -189,7 +189,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 fn check_starters(cluster: &Snapshot, found: &mut Findings) {
     let is_old =
         |report: Report| report.installed < report.version && release(report.installed.as_str()) < Some((0, 5));
-    let nodes: Vec<&Tree> = cluster.all("Node").filter(|node| Report::of(node).is_some_and(is_old)).collect();
+    let agents = cluster.all("Node").filter(|node| meta::label(node, dhow_fleet::FIRMWARE_LABEL).is_none());
+    let nodes: Vec<&Tree> = agents.filter(|node| Report::of(node).is_some_and(is_old)).collect();
     let Some((first, others)) = nodes.split_first() else { return };
     let (number, names) = (count(nodes.len(), "node"), some(nodes.iter().map(|node| meta::name(node))));
     let mut problem = Problem::expected("OldStarter", "The installed binary is older than 0.5")

@@ -8,7 +8,7 @@ use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, Method, PatchType};
 use dhow_fleet::Version;
-use dhow_fleet::waves::{KIND, PATH, PAUSED};
+use dhow_fleet::waves::{KIND, PATH, PAUSED, agents};
 use dhow_image::release;
 use http::StatusCode;
 use serde_json::json;
@@ -21,7 +21,8 @@ pub(super) struct Args {
     /// The AgentUpdate to create or change; it keeps the settings that you omit
     #[arg(long, default_value = DEFAULT_UPDATE)]
     name: String,
-    /// Update only the nodes with these labels, as KEY=VALUE,... [default: all nodes]
+    /// Update only the nodes with these labels, as KEY=VALUE,...; dhow.dev/firmware=NAME updates that firmware
+    /// [default: all nodes without firmware]
     #[arg(short = 'l', long, value_name = "LABELS", value_parser = node_selector)]
     selector: Option<Tree>,
     /// The Sites of the first wave [default: one Site]
@@ -50,10 +51,13 @@ pub(super) async fn run(args: &Args, client: &Client) -> anyhow::Result<()> {
         read => Some(read?),
     };
     let mut spec = existing.as_ref().map_or(json!({}), |update| update["spec"].clone());
-    if spec["version"] != args.release.as_str() {
-        check_pushed(client, &args.release, &name).await?;
-    }
+    let release_of = |spec: &Tree| (agents::firmware(&json!({"spec": spec})), spec["version"].clone());
+    let before = release_of(&spec);
     args.apply_to(&mut spec);
+    let (firmware, _) = release_of(&spec);
+    if release_of(&spec) != before {
+        check_pushed(client, firmware.as_deref(), &args.release, &name).await?;
+    }
     let stored = if let Some(update) = existing {
         // The generation detects another user's change, and ignores the controller's writes of the status.
         let patch = json!([
@@ -70,6 +74,7 @@ pub(super) async fn run(args: &Args, client: &Client) -> anyhow::Result<()> {
     let minor = |version: &str| version.split('.').take(2).map(|part| part.parse::<u32>().ok()).collect::<Vec<_>>();
     let server = client.get("/version").await.unwrap_or_default();
     if let Some((_, own)) = meta::text(&server, "gitVersion").split_once("+dhow.")
+        && firmware.is_none()
         && minor(args.release.as_str()) > minor(own)
     {
         output::note(format!(
@@ -101,12 +106,13 @@ impl Args {
 }
 
 /// Catches a mistyped version. A user who may not read the registry can still start an update.
-async fn check_pushed(client: &Client, version: &Version, name: &str) -> anyhow::Result<()> {
-    let image = release::reference(version.as_str())?;
+async fn check_pushed(client: &Client, firmware: Option<&str>, version: &Version, name: &str) -> anyhow::Result<()> {
+    let image = release::reference(firmware, version.as_str())?;
     let path = format!("/v2/{}/manifests/{}", image.repository, image.wanted());
     if client.request(Method::HEAD, &path, "*/*", None).await?.status == StatusCode::NOT_FOUND {
+        let of = firmware.map(|name| format!(" of the firmware `{name}`")).unwrap_or_default();
         bail!(
-            "release {version} is not in the cluster's registry\n\
+            "release {version}{of} is not in the cluster's registry\n\
              hint: push it with `dhow fleet push DIR`, or go back with `dhow fleet undo agents/{name}`"
         );
     }

@@ -1,6 +1,5 @@
 //! A cluster in this process and in a temporary folder, whose Pods are isolated and observed.
 
-use crate::flags::compile::CompileArgs;
 use crate::kube::{Discovery, Global, Session};
 use crate::project::rollout::node_summary;
 use crate::verbs::objects::apply::{DryRun, apply_one};
@@ -12,7 +11,7 @@ use dhow_cli_core::doctor::observation::{Observation, PATIENCE};
 use dhow_cli_core::doctor::plan::{Plan, Run};
 use dhow_cli_core::project::rollout::{container_statuses, has_crashed, is_running};
 use dhow_cli_core::project::start::{self, Sample, Start};
-use dhow_node::{Compile, JoinedIdentity, Node, Thresholds};
+use dhow_node::{Builder, JoinedIdentity, Node, Thresholds};
 use dhow_server::Server;
 use dhow_switch::Proto;
 use dhow_types::Uid;
@@ -62,11 +61,9 @@ impl Cluster {
         server::write_kubeconfig(server, &kubeconfig)?;
         let identity = server.issue_node_identity(NODE)?;
         let joined = JoinedIdentity { server: server.url(), ca_pem: server.ca_pem().to_owned(), identity };
-        // By default, a node opens no ports for its Pods, and gives them no host paths or devices.
-        let mut config = dhow_node::Config::new(NODE, joined, directory.join(NODE), ip.into());
-        config.compile = Compile::Here(CompileArgs::default().compiler());
-        config.eviction = Thresholds::parse(EVICTION).expect("the thresholds are valid");
-        let node = self.node.insert(Node::start(config).await?);
+        let builder = Builder::new(server.url(), directory.join(NODE)).joined(NODE, joined).node_ip(ip.into());
+        let builder = builder.close_ports().eviction(Thresholds::parse(EVICTION).expect("the thresholds are valid"));
+        let node = self.node.insert(builder.log_retention(Duration::ZERO, 0).start().await?);
         let (switch, engine) = node.parts();
         switch.isolate();
         engine.observe();

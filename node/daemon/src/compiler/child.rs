@@ -1,37 +1,43 @@
-//! `dhow compile-worker`: the internal subprocess in which a node compiles one program.
+//! The child process, which compiles one program.
 
-use dhow_engine::{CompileLimits, Target};
-use dhow_metrics::cgroup::{Groups, Memory};
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::io::Write as _;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use dhow_engine::{CompileLimits, Target};
+use dhow_metrics::cgroup::{Groups, Memory};
+
+/// The exit status for wrong arguments.
+const EXIT_USAGE: u8 = 2;
 /// Interval between checks of the free memory.
 const MEMORY_CHECK: Duration = Duration::from_millis(5);
 /// The memory that a compiler of ordinary size leaves free: several times what it can touch between two checks.
 const MARGIN_BYTES: u64 = 64 << 20;
 
-/// What it may use.
-#[derive(clap::Parser)]
-pub(crate) struct Args {
-    /// Limits on memory in bytes, CPU time in seconds and wall time in seconds
-    limits: CompileLimits,
-    /// The compilation target
-    target: Target,
-}
-
-/// The name of this verb, for those who execute this binary again.
-pub(crate) const VERB: &str = "compile-worker";
-
-pub(crate) fn run(args: &Args) -> u8 {
+/// Returns the exit status.
+pub(super) fn run() -> u8 {
+    let (limits, target) = match arguments() {
+        Ok(arguments) => arguments,
+        Err(why) => {
+            let _written = writeln!(std::io::stderr(), "error: {why}");
+            return EXIT_USAGE;
+        }
+    };
     let (groups, mut files) = (Groups::of_this_process(), OpenFiles::default());
     if files.measure(&groups).is_some() {
         // The thread starts first, so that it does not inherit the compiler's low priority.
         std::thread::spawn(move || guard_memory(&groups, files));
     }
-    dhow_engine::compile_worker(args.limits, &args.target)
+    dhow_engine::compile_worker(limits, &target)
+}
+
+fn arguments() -> Result<(CompileLimits, Target), String> {
+    let words: Vec<String> = std::env::args_os().skip(2).map(|word| word.to_string_lossy().into_owned()).collect();
+    let [limits, target] = &words[..] else { return Err(format!("usage: {} LIMITS TARGET", super::VERB)) };
+    Ok((limits.parse()?, target.parse()?))
 }
 
 /// Files that stay open after their first read, because a confined compiler cannot open any.

@@ -1,20 +1,20 @@
-//! Lets one disk image serve many devices: the name comes from the machine, and the join waits for the network.
+//! Derives a node's name from its machine, so that one disk image can serve many devices.
 
 use std::path::Path;
 
-use anyhow::{Context as _, bail};
-use dhow_node::JoinedIdentity;
+use crate::cluster::join::joined_name;
+use crate::error::NodeError;
 
 /// Returns the node's name. One that comes from the machine is chosen only at the first start.
-pub(super) fn name(flag: Option<&str>, data_dir: &Path) -> anyhow::Result<String> {
-    let pattern = flag.unwrap_or("{hostname}");
-    let saved = pattern.contains('{').then(|| dhow_node::joined_name(data_dir)).flatten();
-    saved.map_or_else(|| expand(pattern, Path::new("/")), Ok)
+pub(super) fn choose(pattern: &str, data_dir: &Path) -> Result<String, NodeError> {
+    let saved = pattern.contains('{').then(|| joined_name(data_dir)).flatten();
+    let invalid = |why| NodeError::Setting(format!("cannot use the node name `{pattern}`: {why}"));
+    saved.map_or_else(|| expand(pattern, Path::new("/")).map_err(invalid), Ok)
 }
 
-fn expand(pattern: &str, root: &Path) -> anyhow::Result<String> {
+fn expand(pattern: &str, root: &Path) -> Result<String, String> {
     let Some((before, rest)) = pattern.split_once('{') else { return Ok(pattern.to_owned()) };
-    let (placeholder, after) = rest.split_once('}').context("--name has a `{` without a `}`")?;
+    let (placeholder, after) = rest.split_once('}').ok_or("it has a `{` without a `}`")?;
     let read = |file: &str| text_of(&root.join(file));
     let value = match placeholder {
         "hostname" => read("proc/sys/kernel/hostname"),
@@ -26,9 +26,13 @@ fn expand(pattern: &str, root: &Path) -> anyhow::Result<String> {
             .find(|serial| serial.contains(|c| ('1'..='9').contains(&c)))
             .map(|serial| serial.replace(|c: char| !c.is_ascii_alphanumeric(), "")),
         "mac" => mac_address(&root.join("sys/class/net")),
-        _ => bail!("--name has the unknown placeholder `{placeholder}`: use hostname, serial, mac or machine-id"),
+        _ => {
+            return Err(format!(
+                "it has the unknown placeholder `{placeholder}`; use hostname, serial, mac or machine-id"
+            ));
+        }
     };
-    let value = value.with_context(|| format!("this machine has no readable `{placeholder}`: pass another --name"))?;
+    let value = value.ok_or_else(|| format!("this machine has no readable `{placeholder}`; choose another name"))?;
     Ok(format!("{before}{value}{}", expand(after, root)?))
 }
 
@@ -43,24 +47,6 @@ fn mac_address(interfaces: &Path) -> Option<String> {
 fn text_of(file: &Path) -> Option<String> {
     let text = std::fs::read_to_string(file).ok()?.trim_end_matches('\0').trim().to_lowercase();
     (!text.is_empty()).then_some(text)
-}
-
-/// Joins the cluster, however long the server is out of reach.
-pub(super) async fn join(
-    server: &str,
-    token: Option<&str>,
-    token_file: Option<&Path>,
-    name: &str,
-    data_dir: &Path,
-) -> anyhow::Result<JoinedIdentity> {
-    // The file may change while the agent waits, and may be deleted once it has joined.
-    let read = |file: &Path| std::fs::read_to_string(file).with_context(|| format!("reading `{}`", file.display()));
-    let current_token = || match token_file.map(read).transpose() {
-        Ok(from_file) => Ok(from_file.or(token.map(str::to_owned))),
-        Err(_) if dhow_node::joined_name(data_dir).is_some() => Ok(token.map(str::to_owned)),
-        Err(error) => Err(error),
-    };
-    dhow_node::join_with_retry(server, current_token, name, data_dir).await
 }
 
 #[cfg(test)]
