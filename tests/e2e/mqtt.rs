@@ -1,5 +1,7 @@
 //! Runs an MQTT application behind a real Squid, with a client certificate, through a rollout and a bad message.
 
+mod shared;
+
 use std::path::Path;
 use std::process::Command;
 

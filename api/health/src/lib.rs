@@ -5,6 +5,7 @@
 //! * [`clients`]: whether a Pod listens, is measured, and answers before its clients leave.
 //! * [`code`]: whether a server waits for optimized code, or runs without it.
 //! * [`damage`]: whether a claim has a damaged file.
+//! * [`mqtt`]: which MQTT sessions a node has, and what becomes of them when their Pod goes.
 //! * [`pull`]: why an image cannot be pulled.
 //! * [`restore`]: what a restored cluster has yet to confirm or to get back.
 //! * [`start`]: how long a Pod may take to become ready.
@@ -17,6 +18,7 @@ pub mod claim;
 pub mod clients;
 pub mod code;
 pub mod damage;
+pub mod mqtt;
 pub mod pull;
 pub mod restore;
 pub mod start;

@@ -14,7 +14,7 @@ use wasmtime::Store;
 use wasmtime::component::types::ComponentFunc;
 use wasmtime::component::{ComponentNamedList, Func, InstancePre, Lift, Lower};
 
-pub use source::{Outage, Source};
+pub use source::{Departure, Outage, Source};
 pub(crate) use source::{RECONNECT, Stop, reconnect};
 
 /// A message, or with all fields empty, a scheduled time.

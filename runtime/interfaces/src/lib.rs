@@ -40,14 +40,14 @@ mod services;
 mod stores;
 mod stubs;
 
-pub use events::{Event, Outage, Source};
+pub use events::{Departure, Event, Outage, Source};
 pub use handlers::{Handler, Handlers, Triggered, event_export, open_mqtt_sources, open_sources};
 pub use optional::{
     add_p1_to_linker, add_to_linker, depends_on_label, is_known_import, is_p1_extension, optional_interfaces,
     required_wasi,
 };
 pub use origins::{is_hardware_import, origin_of};
-pub use services::mqtt::trigger::SavedSession;
+pub use services::mqtt::trigger::{SavedSession, SavedSubscriptions};
 pub use services::spin_http::inbound::{SpinHandler, SpinHandlerPre};
 pub use services::spin_http::wagi::WagiCall;
 #[cfg(feature = "services")]

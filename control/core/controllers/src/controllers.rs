@@ -77,4 +77,5 @@ pub(crate) static CONTROLLERS: &[Controller] = &[
     storage::snapshots::content::CONTROLLER,
     storage::snapshots::protection::CONTROLLER,
     workloads::spin_app::CONTROLLER,
+    nodes::mqtt_sessions::CONTROLLER,
 ];

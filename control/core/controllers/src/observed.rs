@@ -50,6 +50,10 @@ impl Observed {
         self.0.get::<Pod>(&Key::new(resource::PODS, namespace, name)).map(|pod| ObservedPod(pod))
     }
 
+    pub fn pods_on<'a>(&'a self, node: &'a str) -> impl Iterator<Item = ObservedPod<'a>> {
+        self.0.pods_on(node).map(|pod| ObservedPod(pod))
+    }
+
     /// Returns the active Pods that an object controls directly.
     pub fn pods_of(&self, owner: &Tree) -> Vec<ObservedPod<'_>> {
         active(self.0.pods_of(meta::uid(owner)))
@@ -132,6 +136,14 @@ impl<'a> ObservedPod<'a> {
 
     pub fn is_ready(self) -> bool {
         self.0.ready()
+    }
+
+    pub fn created(self) -> Time {
+        self.0.created
+    }
+
+    pub fn has_ended(self) -> bool {
+        self.0.phase.is_terminal()
     }
 
     pub fn has_succeeded(self) -> bool {

@@ -14,6 +14,7 @@ mod fleet;
 mod gateways;
 mod images;
 mod ingresses;
+mod mqtt_sessions;
 mod nodes;
 mod per_device;
 mod placement;
@@ -49,7 +50,7 @@ use dhow_api::Tree;
 const GRACE_MS: u64 = 15_000;
 
 /// Causes come before their effects, so that a later rule can add to the problem that explains what it sees.
-const RULES: [fn(&Snapshot, &mut Findings); 27] = [
+const RULES: [fn(&Snapshot, &mut Findings); 28] = [
     control::check,
     nodes::check,
     refusals::check,
@@ -72,6 +73,7 @@ const RULES: [fn(&Snapshot, &mut Findings); 27] = [
     images::check,
     backups::check,
     restores::check,
+    mqtt_sessions::check,
     redundancy::check,
     warnings::check,
     files::check,

@@ -7,7 +7,7 @@ use dhow_types::Time;
 use serde_json::json;
 
 /// Diagnoses a case in the form that `tests/cases.yaml` describes.
-fn report(case: &Tree) -> Report {
+pub(crate) fn report(case: &Tree) -> Report {
     let or = |field: &str, default: Tree| Ok(case.get(field).cloned().unwrap_or(default));
     let control = or("control", json!({"leader": {}, "members": [{"version": "0.4.0"}]}));
     let mut cluster = Snapshot::new(Time::parse("2026-01-01T12:00:00Z").unwrap(), case["namespace"].as_str(), control);

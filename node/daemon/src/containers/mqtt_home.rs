@@ -1,5 +1,6 @@
 //! Names the MQTT session of a container after its workload, and gives it a directory that outlives the Pod.
 
+pub(crate) mod sessions;
 pub(crate) mod stranded;
 
 use std::fs::{self, DirBuilder};

@@ -8,7 +8,7 @@ use dhow_host::metered;
 use dhow_tasks::boxed;
 use dhow_types::Backoff;
 use parking_lot::Mutex;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -33,7 +33,22 @@ pub struct Source {
     _task: JoinSet<()>,
 }
 
-/// Tells whether a source has lost its subscription, or has set messages aside. Clones share the state.
+/// The future of a container's place in its shared subscriptions, once it stops.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Departure {
+    /// The container or a successor will resume the session.
+    #[default]
+    Stays,
+    /// Its Pod is being deleted. Without a decision by that time, it stays.
+    Undecided { until: Instant },
+    /// Another Pod of its workload is ready.
+    Replaced,
+    /// No Pod will take the place of its Pod.
+    Removed,
+}
+
+/// Tells whether a source has lost its subscription or has set messages aside, and carries its container's
+/// [`Departure`] to it. Clones share the state.
 #[derive(Clone)]
 pub struct Outage {
     source: Arc<str>,
@@ -46,6 +61,7 @@ struct OutageState {
     /// A loss that is over, and when it was noticed.
     past: Option<(String, Instant)>,
     set_aside: Option<String>,
+    departure: watch::Sender<Departure>,
 }
 
 impl Outage {
@@ -63,6 +79,15 @@ impl Outage {
     /// Returns the number and directory of the set-aside messages, if there are any.
     pub fn set_aside(&self) -> Option<String> {
         self.state.lock().set_aside.clone()
+    }
+
+    /// Takes effect when the source stops.
+    pub fn depart(&self, departure: Departure) {
+        self.state.lock().departure.send_replace(departure);
+    }
+
+    pub(crate) fn departure(&self) -> watch::Receiver<Departure> {
+        self.state.lock().departure.subscribe()
     }
 
     pub(crate) fn begin(&self, error: &impl Display) {

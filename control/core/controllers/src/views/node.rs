@@ -91,6 +91,8 @@ pub(crate) struct Node {
     /// The value of [`VOLUME_FEATURES`].
     pub(crate) volume_features: String,
     pub(crate) set_aside: Vec<aside::SetAside>,
+    /// Whether it has a report of MQTT sessions that has yet to be moved to its record.
+    pub(crate) has_mqtt_report: bool,
     pub(crate) agent: Agent,
 }
 
@@ -235,6 +237,7 @@ impl Node {
             volume_features: volume_features(&tree).to_owned(),
             set_aside: aside::parse(meta::annotation(&tree, aside::ANNOTATION)),
             damaged_snapshots: damaged_snapshots::parse(meta::annotation(&tree, damaged_snapshots::ANNOTATION)),
+            has_mqtt_report: meta::annotation(&tree, dhow_health::mqtt::SESSIONS).is_some(),
             agent: Agent::of(&tree),
             pod_cidr: (!cidr.is_empty()).then(|| cidr.to_owned()),
             lan: meta::annotation(&tree, "dhow.dev/quic-address")

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use dhow_agent::EventKind;
 use dhow_client::Client;
-use dhow_engine::SavedSession;
+use dhow_engine::{SavedSession, SavedSubscriptions};
 use dhow_files::Access;
+use dhow_health::mqtt::is_of_node;
 use dhow_runtime_contract::MqttHome;
 use dhow_tasks::{Stop, spawn_blocking};
 use dhow_types::NodeName;
 
-use super::{SUFFIX_MARK, named, of};
+use super::{named, of};
 use crate::containers::Containers;
 use crate::events::try_node_event;
 use crate::faults::{Faults, MESSAGES_STRANDED, Raised};
@@ -45,6 +46,8 @@ struct Home {
     saved: SavedSession,
     /// The content of [`IN_USE_FILE`].
     noted: Option<String>,
+    /// The saved client ID, if its session has left all its subscriptions.
+    ended: Option<String>,
     /// The Pods that use it.
     pods: usize,
 }
@@ -59,6 +62,7 @@ enum Finding {
 
 impl Reporter {
     pub(crate) async fn run(self, stop: Stop) {
+        let sessions = super::sessions::report(&self.containers, &self.client, &self.node);
         let (mut earlier, mut raised) = (Vec::new(), None);
         let scans = async {
             loop {
@@ -83,7 +87,7 @@ impl Reporter {
                 earlier = found;
             }
         };
-        stop.or(scans).await;
+        stop.or(futures_util::future::join(scans, sessions)).await;
     }
 
     fn report_messages(&self, places: &[String], raised: &mut Option<(String, Raised)>) {
@@ -130,7 +134,7 @@ impl Reporter {
 fn plan(homes: &[Home]) -> Vec<(PathBuf, Finding)> {
     let is_used = |id: &str| homes.iter().any(|home| home.pods > 0 && home.saved.client_id.as_deref() == Some(id));
     let mut found = Vec::new();
-    for Home { dir, saved, noted, pods } in homes {
+    for Home { dir, saved, noted, ended, pods } in homes {
         if *pods == 0 && saved.messages > 0 {
             found.push((dir.clone(), Finding::Messages(saved.messages)));
         }
@@ -141,25 +145,30 @@ fn plan(homes: &[Home]) -> Vec<(PathBuf, Finding)> {
         let id = saved.client_id.as_deref().unwrap_or_default();
         let (earlier, current) = (noted.as_deref().unwrap_or(id), if *pods == 0 { "" } else { id });
         if earlier != current || (noted.is_none() && !current.is_empty()) {
-            let left = Some(earlier).filter(|id| !id.is_empty() && !is_used(id));
+            let left = Some(earlier).filter(|id| !id.is_empty() && !is_used(id) && ended.as_deref() != Some(*id));
             found.push((dir.clone(), Finding::Session { left: left.map(str::to_owned), current: current.to_owned() }));
         }
     }
     found
 }
 
-/// Whether a client ID has the name of this node, so that no Pod elsewhere resumes its session.
-fn is_of_node(id: &str, node: &str) -> bool {
-    id.split(SUFFIX_MARK).next().and_then(|plain| plain.rsplit_once(':')).is_some_and(|(_, last)| last == node)
+/// Whether the end of a directory's session has been reported. Blocks.
+pub(super) fn is_reported(dir: &Path) -> bool {
+    fs::read(dir.join(IN_USE_FILE)).is_ok_and(|noted| noted.is_empty())
 }
 
-/// Returns `None` until the node knows its Pods. Blocks.
-fn scan(containers: &Containers) -> Option<Vec<Home>> {
+/// Lists the directories of containers below `mqtt/`. Blocks.
+pub(super) fn directories(root: PathBuf) -> Vec<PathBuf> {
     let below = |dirs: Vec<PathBuf>, _| {
         let entries = dirs.into_iter().flat_map(fs::read_dir).flatten().flatten();
         entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir())).map(|entry| entry.path()).collect()
     };
-    let dirs = (0..DEPTH).fold(vec![containers.layout.mqtt()], below);
+    (0..DEPTH).fold(vec![root], below)
+}
+
+/// Returns `None` until the node knows its Pods. Blocks.
+fn scan(containers: &Containers) -> Option<Vec<Home>> {
+    let dirs = directories(containers.layout.mqtt());
     let mut users: BTreeMap<PathBuf, usize> = dirs.into_iter().map(|dir| (dir, 0)).collect();
     if !users.is_empty() {
         count_users(containers, &mut users)?;
@@ -172,7 +181,9 @@ fn scan(containers: &Containers) -> Option<Vec<Home>> {
             0 => SavedSession::read(&home).inspect_err(failed).ok()?,
             _ => SavedSession { client_id: SavedSession::client_id(&home), messages: 0 },
         };
-        Some(Home { noted: fs::read_to_string(home.dir.join(IN_USE_FILE)).ok(), dir: home.dir, saved, pods })
+        let noted = fs::read_to_string(home.dir.join(IN_USE_FILE)).ok();
+        let ended = SavedSubscriptions::read(&home.dir).filter(|it| it.count == 0).map(|it| it.client_id);
+        Some(Home { noted, ended, dir: home.dir, saved, pods })
     };
     Some(users.into_iter().filter_map(read).collect())
 }
@@ -215,6 +226,7 @@ mod tests {
             dir: PathBuf::new(),
             saved: SavedSession { client_id: id.map(str::to_owned), messages },
             noted: noted.map(str::to_owned),
+            ended: id.filter(|id| *id == "ended").map(str::to_owned),
             pods,
         };
         let session = |left: Option<&str>, current: &str| Finding::Session {
@@ -227,6 +239,7 @@ mod tests {
             ("running", vec![(1, 2, a, a)], vec![]),
             ("gone", vec![(0, 2, a, a)], vec![Finding::Messages(2), session(a, "")]),
             ("gone before an upgrade", vec![(0, 0, a, None)], vec![session(a, "")]),
+            ("unsubscribed", vec![(0, 0, Some("ended"), Some("ended"))], vec![session(None, "")]),
             ("reported", vec![(0, 2, a, reported)], vec![Finding::Messages(2)]),
             ("back", vec![(1, 2, a, reported)], vec![session(None, "a")]),
             ("clean session", vec![(0, 0, None, None)], vec![]),
@@ -238,7 +251,5 @@ mod tests {
             let found = plan(&homes.into_iter().map(home).collect::<Vec<_>>());
             assert_eq!(found.into_iter().map(|(_, finding)| finding).collect::<Vec<_>>(), expected, "{case}");
         }
-        let ids = ["n:deployment:w:c:till", "n:deployment:w:c:till@1f", "n:w-0:c@1f", "till"];
-        assert_eq!(ids.map(|id| is_of_node(id, "till")), [true, true, false, false]);
     }
 }

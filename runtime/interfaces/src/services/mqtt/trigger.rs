@@ -6,6 +6,7 @@
 mod attempts;
 mod delivery;
 mod handlers;
+mod leaving;
 mod old_sessions;
 mod replay;
 mod session;
@@ -32,8 +33,10 @@ use super::link::Link;
 use super::{Clients, Error};
 use crate::events::{Export, Kind, Outage, Source, call_blocking, call_concurrent, typecheck};
 use handlers::{Handler, Handlers};
+use leaving::Member;
 use session::Session;
 use set_aside::SetAside;
+pub use subscriptions::SavedSubscriptions;
 use topics::Filter;
 
 /// How long a container's start waits for the first login, which shows whether the settings are wrong.
@@ -145,14 +148,18 @@ pub(crate) async fn subscribe(components: &[(&SpinComponent, &Template)], log: N
         },
     };
     let pod = template.net().identity().uid.to_string();
+    let member = Member::new(&home, &login, handlers.filters(), outage.departure());
     // The first source owns the task. The others end with it, because it holds their senders.
     let mut queues = queues.into_iter();
     let owner = queues.next().map(|(name, queue)| {
         let source = Source::new(name, 1, queue, |stop| {
-            let (stop, outage) = (boxed(stop.requested()).shared(), outage.clone());
+            let leaving = member.clone();
+            let stop = stop.requested().then(|()| async move { leaving.wait_for_decision().await });
+            let stop = boxed(stop).shared();
+            let outage = outage.clone();
             let gave_way_at = Default::default();
             let session =
-                Session { dialer, login, link, pod, home, handlers, set_aside, gave_way_at, stop, log, outage };
+                Session { dialer, login, link, pod, home, member, handlers, set_aside, gave_way_at, stop, log, outage };
             session.run(held.ok_or(turn), opened, old_sessions)
         });
         source.with_outage(outage)

@@ -14,6 +14,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::delivery::Delivery;
 use super::handlers::Handlers;
+use super::leaving::Member;
 use super::set_aside::SetAside;
 use super::subscriptions::{Subscriptions, forget_other};
 use super::topics::Filter;
@@ -45,6 +46,7 @@ pub(super) struct Session {
     /// The UID of the container's Pod.
     pub(super) pod: String,
     pub(super) home: MqttHome,
+    pub(super) member: Arc<Member>,
     pub(super) handlers: Handlers,
     pub(super) set_aside: SetAside,
     /// When a message was last set aside because its handlers kept failing.
@@ -89,6 +91,7 @@ impl Session {
         let _turn = match turn {
             Ok(held) => held,
             Err(turn) => {
+                self.member.set_joined();
                 (self.log)(&format!(
                     "standing by while another Pod on this node has the session `{}`",
                     self.login.client_id
@@ -109,6 +112,9 @@ impl Session {
         }
         let subscriptions = Subscriptions::load(&self.home.dir, &self.login.client_id, &self.pod).await;
         let has_subscribed = !subscriptions.settled.is_empty();
+        if has_subscribed {
+            self.member.set_joined();
+        }
         let (is_draining, mut requested) = watch::channel(false);
         let state = State {
             subscriptions,
@@ -125,6 +131,7 @@ impl Session {
             }
         };
         tokio::join!(self.stay_connected(opened, state), self.replay(), drain);
+        self.leave().await;
     }
 
     async fn stay_connected(&self, mut first: Option<Result<Subscriber, Error>>, mut state: State) {
@@ -273,6 +280,7 @@ impl Session {
         let Some(Filter { text, .. }) = requests.filters.get(number) else { return };
         if let Some(qos) = qos {
             requests.refused.remove(&number);
+            self.member.set_joined();
             (self.log)(&format!("subscribed with QoS {qos} as `{}` to `{text}`", self.login.client_id));
         } else {
             requests.refused.insert(number);

@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 
 use dhow_files::Access;
 use percent_encoding::{CONTROLS, percent_decode_str, utf8_percent_encode};
@@ -38,10 +39,6 @@ impl Subscriptions {
         let (file, heading) = (dir.join(FILE), format!("{FORMAT} {}\n", escape(client_id)));
         let path = file.clone();
         let text = blocking(move || std::fs::read_to_string(path)).await.unwrap_or_default();
-        let filter = |line: &str| {
-            let (qos, text) = line.split_once(' ')?;
-            Filter::new(unescape(text), qos.parse().ok()?).ok()
-        };
         let settled = text.strip_prefix(&heading).unwrap_or_default().lines().filter_map(filter).collect();
         let heading = format!("{heading}pod {pod}\n");
         Self {
@@ -78,6 +75,35 @@ impl Subscriptions {
     }
 }
 
+fn filter(line: &str) -> Option<Filter> {
+    let (qos, text) = line.split_once(' ')?;
+    Filter::new(unescape(text), qos.parse().ok()?).ok()
+}
+
+/// A summary of the subscriptions that a node has saved for a persistent session.
+pub struct SavedSubscriptions {
+    pub client_id: String,
+    pub count: usize,
+    /// Whether one of them is a shared subscription.
+    pub is_shared: bool,
+    /// The time of the last change, in milliseconds since 1970.
+    pub saved_ms: u64,
+}
+
+impl SavedSubscriptions {
+    /// Reads those in a container's directory. Blocks.
+    pub fn read(dir: &Path) -> Option<Self> {
+        let file = dir.join(FILE);
+        let text = std::fs::read_to_string(&file).ok()?;
+        let mut lines = text.lines();
+        let client_id = unescape(lines.next()?.strip_prefix(FORMAT)?.strip_prefix(' ')?);
+        let filters: Vec<Filter> = lines.filter_map(filter).collect();
+        let saved = file.metadata().ok()?.modified().ok()?.duration_since(UNIX_EPOCH).unwrap_or_default();
+        let is_shared = filters.iter().any(Filter::is_shared);
+        Some(Self { client_id, count: filters.len(), is_shared, saved_ms: saved.as_millis() as u64 })
+    }
+}
+
 /// Removes the file if it is that of another client ID, so that the node reports that session as left.
 pub(super) async fn forget_other(dir: &Path, own_id: &str) -> io::Result<()> {
     let (dir, own_id) = (dir.to_owned(), own_id.to_owned());
@@ -88,8 +114,7 @@ pub(super) async fn forget_other(dir: &Path, own_id: &str) -> io::Result<()> {
 
 /// Returns the client ID in a directory's file. Blocks.
 pub(super) fn client_id(dir: &Path) -> Option<String> {
-    let text = std::fs::read_to_string(dir.join(FILE)).ok()?;
-    Some(unescape(text.lines().next()?.strip_prefix(FORMAT)?.strip_prefix(' ')?))
+    SavedSubscriptions::read(dir).map(|saved| saved.client_id)
 }
 
 /// Makes a text fit on one line.

@@ -20,6 +20,11 @@ impl Filter {
         Ok(Self { text, qos })
     }
 
+    /// Whether the broker gives each message to only one of the clients with this filter.
+    pub(super) fn is_shared(&self) -> bool {
+        ["$share/", "$queue/"].iter().any(|prefix| self.text.starts_with(prefix))
+    }
+
     pub(super) fn matches(&self, topic: &str) -> bool {
         // Brokers deliver a shared subscription's messages without its prefix.
         let shared = self.text.strip_prefix("$share/").and_then(|rest| Some(rest.split_once('/')?.1));
