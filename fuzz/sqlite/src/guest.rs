@@ -96,6 +96,7 @@ pub(crate) fn container(root: &Path, claims: &Volumes, volumes: &[&str], timeout
         api_access: None,
         cluster_api: None,
         hardware: Vec::new(),
+        scope: None,
         working_dir: None,
         net: NET.clone(),
         about: PodInfo { node: "node".into(), container: "main".into(), labels: Vec::new() },

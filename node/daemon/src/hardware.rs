@@ -11,8 +11,10 @@ use std::time::Duration;
 use dhow_agent::k8s::Pod;
 use dhow_agent::spec;
 use dhow_api::validate;
-use dhow_engine::{HostInterface, SERIAL_RESOURCE_PREFIX};
+use dhow_engine::{Engine, HostInterface, Interface, PodLease, SERIAL_RESOURCE_PREFIX};
 use dhow_files::Access;
+use dhow_types::Uid;
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 
 /// The file in the data directory that lists every resource that this node has advertised.
@@ -20,21 +22,50 @@ const ADVERTISED_FILE: &str = "advertised-resources";
 /// Maximum time that a Pod waits for another to release a resource. Then its start fails, and is retried.
 const RELEASE_MAX: Duration = Duration::from_secs(2);
 
-/// The units that a Pod holds, from the start of its first container until its sandbox is removed.
-pub(crate) type Allocation = OnceCell<Vec<OwnedSemaphorePermit>>;
+/// A Pod's units and the state that interfaces keep for it, from the start of its first container until its sandbox is
+/// removed.
+pub(crate) type Allocation = OnceCell<Option<PodLease>>;
 
-/// The node's extended resources, each with its count and its free units.
+/// The node's extended resources.
 #[derive(Debug)]
-pub(crate) struct Hardware(BTreeMap<String, (u16, Arc<Semaphore>)>);
+pub(crate) struct Hardware(BTreeMap<String, Arc<Pool>>);
+
+/// The units of one resource.
+#[derive(Debug)]
+struct Pool {
+    count: u16,
+    /// Has no more permits than `free` has numbers.
+    permits: Arc<Semaphore>,
+    free: Mutex<BTreeSet<u16>>,
+}
+
+/// Units of one resource, which are released when this is dropped.
+#[derive(Debug)]
+struct Units {
+    resource: String,
+    numbers: Vec<u16>,
+    pool: Arc<Pool>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for Units {
+    fn drop(&mut self) {
+        self.pool.free.lock().extend(&self.numbers);
+    }
+}
 
 impl Hardware {
-    /// Collects the resources of these interfaces. Fails if one is invalid or given twice.
+    /// Collects the resources of these interfaces. Fails if an interface or a resource is invalid or given twice.
     pub(crate) fn new(interfaces: &[HostInterface]) -> Result<Self, String> {
+        let interfaces: Vec<Interface> = interfaces.iter().cloned().map(Interface::from).collect();
+        dhow_engine::check_interfaces(&interfaces)?;
         let mut resources = BTreeMap::new();
-        for (name, count) in interfaces.iter().filter_map(HostInterface::counted_as) {
+        for (name, count) in interfaces.iter().flat_map(Interface::counts) {
             check_name(name)?;
             #[expect(clippy::disallowed_methods, reason = "the scheduler and quotas assign these devices")]
-            if resources.insert(name.to_owned(), (count, Arc::new(Semaphore::new(count.into())))).is_some() {
+            let permits = Arc::new(Semaphore::new(count.into()));
+            let pool = Pool { count, permits, free: Mutex::new((0..count).collect()) };
+            if resources.insert(name.to_owned(), Arc::new(pool)).is_some() {
                 return Err(format!("the resource `{name}` is configured twice"));
             }
         }
@@ -48,7 +79,7 @@ impl Hardware {
         let saved = dhow_files::mirrored::read_text(&path).unwrap_or_default();
         let former: BTreeSet<&str> = saved.lines().filter(|name| check_name(name).is_ok()).collect();
         let mut all: BTreeMap<_, _> = former.iter().map(|name| ((*name).to_owned(), None)).collect();
-        all.extend(self.0.iter().map(|(name, (count, _))| (name.clone(), Some(*count))));
+        all.extend(self.0.iter().map(|(name, pool)| (name.clone(), Some(pool.count))));
         if all.len() > former.len() {
             let lines: String = all.keys().flat_map(|name| [name.as_str(), "\n"]).collect();
             if let Err(error) = dhow_files::mirrored::write(&path, lines.as_bytes(), Access::Public) {
@@ -58,23 +89,35 @@ impl Hardware {
         all
     }
 
+    /// Gives a Pod its units, and tells the interfaces. The units are released after the interfaces have cleaned up.
+    pub(crate) async fn admit(&self, engine: &Engine, uid: &Uid, pod: &Pod) -> Result<Option<PodLease>, String> {
+        let held = self.allocate(pod).await?;
+        let numbers =
+            held.iter().flat_map(|units| units.numbers.iter().map(|number| (units.resource.clone(), *number)));
+        Ok(engine.scopes().open(uid, numbers.collect(), Box::new(held)))
+    }
+
     /// Takes all units that a Pod requests, or none. Resources that this agent does not provide are not counted, except
     /// for serial ports.
-    pub(crate) async fn allocate(&self, pod: &Pod) -> Result<Vec<OwnedSemaphorePermit>, String> {
+    async fn allocate(&self, pod: &Pod) -> Result<Vec<Units>, String> {
         let mut units = Vec::new();
         for (name, wanted) in spec::extended_requests(pod) {
-            let Some((count, free)) = self.0.get(&name) else {
+            let Some(pool) = self.0.get(&name) else {
                 match name.strip_prefix(SERIAL_RESOURCE_PREFIX) {
                     Some(port) => return Err(format!("this node has no serial port `{port}`; see its --serial-port")),
                     None => continue,
                 }
             };
-            let Some(wanted) = u16::try_from(wanted).ok().filter(|wanted| wanted <= count) else {
+            let count = pool.count;
+            let Some(wanted) = u16::try_from(wanted).ok().filter(|wanted| *wanted <= count) else {
                 return Err(format!("the Pod requests {wanted} of `{name}`, but this node has {count}"));
             };
-            let taken = tokio::time::timeout(RELEASE_MAX, free.clone().acquire_many_owned(wanted.into())).await;
+            let taken = tokio::time::timeout(RELEASE_MAX, pool.permits.clone().acquire_many_owned(wanted.into())).await;
             let in_use = |_| format!("`{name}` is in use by other Pods: requested {wanted}, capacity {count}");
-            units.push(taken.map_err(in_use)?.expect("the semaphore is never closed"));
+            let _permit = taken.map_err(in_use)?.expect("the semaphore is never closed");
+            let mut free = pool.free.lock();
+            let numbers = (0..wanted).filter_map(|_| free.pop_first()).collect();
+            units.push(Units { resource: name, numbers, pool: pool.clone(), _permit });
         }
         Ok(units)
     }
@@ -160,7 +203,9 @@ mod tests {
         ] {
             assert!(allocate(requests).await.unwrap_err().contains(part), "{part}");
         }
-        drop(first);
-        allocate(json!({"a.b/fan": "1", "a.b/pump": "2"})).await.unwrap();
+        let second = allocate(json!({"a.b/pump": "1"})).await.unwrap();
+        assert_eq!([&first[0].numbers, &second[0].numbers], [&[0], &[1]]);
+        drop((first, second));
+        assert_eq!(allocate(json!({"a.b/fan": "1", "a.b/pump": "2"})).await.unwrap()[1].numbers, [0, 1]);
     }
 }

@@ -1,44 +1,75 @@
 //! Runs a Dhow node inside your own program.
 //!
-//! The node joins a cluster and runs the Pods that are scheduled to it, as `dhow agent` does. Your program can give
-//! those Pods access to its hardware through a [`HostInterface`], send them events through an [`EventQueue`], and
-//! follow them and the link to the cluster with [`Node::watch`].
+//! The node joins a cluster and runs the Pods that are scheduled to it, as `dhow agent` does. Start with a [`Builder`].
+//! Your program can give the Pods access to its hardware through an [`Interface`], follow them with [`Node::watch`],
+//! and let the cluster update it as [`Firmware`].
 //!
-//! # Example
+//! # A first device
 //!
-//! This device offers a thermometer to its Pods, and runs until Ctrl-C:
+//! Run `cargo new thermometer`, and add these dependencies. `URL` is the address of Dhow's repository, and `COMMIT` is
+//! the release that your control nodes run.
+//!
+//! ```toml
+//! [dependencies]
+//! dhow-node = { git = "URL", rev = "COMMIT", default-features = false, features = ["services", "snapshots"] }
+//! tokio = { version = "1", features = ["fs", "macros", "rt-multi-thread"] }
+//! tracing-subscriber = "0.3"
+//! ```
+//!
+//! This `src/main.rs` offers a sensor to Pods, and stops in order at `SIGTERM` or Ctrl-C:
 //!
 //! ```no_run
-//! use dhow_node::{Config, HostInterface, Node, Value};
+//! use dhow_node::{Allocator, Builder, Call, Interface};
+//! use std::{alloc::System, error::Error};
+//!
+//! /// Counts the memory that the node holds for a container toward that container's limit.
+//! #[global_allocator]
+//! static ALLOCATOR: Allocator<System> = Allocator(System);
+//!
+//! const WIT: &str = "
+//!     package example:device@1.0.0;
+//!     interface thermometer {
+//!         celsius: func() -> result<f64, string>;
+//!     }";
+//!
+//! async fn celsius(_: Call) -> Result<f64, String> {
+//!     let text = tokio::fs::read_to_string("temperature").await.map_err(|error| error.to_string())?;
+//!     text.trim().parse().map_err(|_| format!("the sensor sent {text:?}"))
+//! }
 //!
 //! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn std::error::Error>> {
-//!     // Only the first start needs a token, from `dhow token create --agent`.
-//!     let token = std::env::var("JOIN_TOKEN").ok();
-//!     let server = "https://192.0.2.1:6443";
-//!     let mut config = Config::join_with_retry(server, token.as_deref(), "device-1", "/var/lib/device").await?;
-//!
-//!     let thermometer = HostInterface::new("example:device/thermometer@1.0.0")
-//!         .function("celsius", |_arguments| Ok(Value::Float(21.5)));
-//!     config.interfaces.push(thermometer);
-//!
-//!     let node = Node::start(config).await?;
-//!     tokio::signal::ctrl_c().await?;
-//!     node.stop().await;
+//! async fn main() -> Result<(), Box<dyn Error>> {
+//!     tracing_subscriber::fmt().init();
+//!     let server = std::env::args().nth(1).ok_or("usage: thermometer https://HOST:PORT")?;
+//!     let thermometer = Interface::new("example:device/thermometer@1.0.0").wit(WIT).function("celsius", celsius);
+//!     Builder::new(server, "node-data")
+//!         .name("thermometer-1")
+//!         .token_file("join-token")
+//!         .interface(thermometer)
+//!         .run(dhow_node::termination()?)
+//!         .await?;
 //!     Ok(())
 //! }
 //! ```
 //!
-//! [`Config`] has the main settings. [`StartOptions`] adds log retention, shared volumes and Secrets for offline use.
-//! `samples/embedded-node` in the repository is a complete program with its WIT interface.
+//! Start it with a token from your cluster. It then appears in `dhow get nodes`:
+//!
+//! ```sh
+//! dhow token create --agent >join-token
+//! echo 21.5 >temperature
+//! cargo run -- https://192.168.1.10:6443
+//! ```
+//!
+//! The guide `docs/operate/embedding.md` in the repository continues with a Pod that reads the sensor, and with
+//! updates. [`Config`] and [`Node::start`] are the API of Dhow 0.1 to 0.6, which keeps its defaults.
 //!
 //! # Cargo features
 //!
-//! All except `minimal` are on by default.
+//! All except `minimal` are on by default. The small agent has `services` and `snapshots`.
 //!
 //! | feature | effect |
 //! |---|---|
-//! | `compiler` | Compiles programs on the node. Without it, the binary is much smaller and control nodes compile. |
+//! | `compiler` | Compiles programs on the node, after [`enable_compiler`]. Without it, the binary is much smaller. |
 //! | `services` | Provides the interfaces of Spin and wasmCloud, such as databases and brokers. |
 //! | `replication` | Holds replicated volumes, and moves local ones. |
 //! | `snapshots` | Takes snapshots of volumes, and restores, clones and backs them up. Implies `replication`. |
@@ -171,7 +202,10 @@ pub use compiler::enable_compiler;
 pub use config::options::StartOptions;
 pub use config::{Compile, Config, parse_label};
 pub use dhow_agent::eviction::Thresholds;
-pub use dhow_engine::{Caller, Code, EventQueue, HostInterface, SendError, Value};
+pub use dhow_engine::{
+    Borrowed, Call, CallFailure, Caller, Code, EventQueue, Handler, HostInterface, Interface, Own, Scope, SendError,
+    Stream, StreamClosed, StreamItem, StreamSender, Value, WitType, wit_types,
+};
 pub use dhow_heap::Allocator;
 pub use dhow_image::Registries;
 pub use dhow_ingress::{AccessLog, Hsts, Settings as IngressSettings};

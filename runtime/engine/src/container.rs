@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use dhow_host::{Accounts, FileAccount, MemoryBounds, Setup, SetupError, Template};
-use dhow_interfaces::Outage;
+use dhow_host::{Accounts, ContainerScope, FileAccount, MemoryBounds, Setup, SetupError, Template};
+use dhow_interfaces::{Departure, Outage};
 use dhow_runtime_contract::{
     Bounds, Computation, ContainerSpec, EntryPoint, Exit, ExitReason, FaultReason, Finished, HttpServing, MemoryInUse,
     PodLimits, RequestFault, SpinComponent, Usage,
@@ -110,6 +110,8 @@ pub(crate) struct Shared {
     cpu: Arc<Cpu>,
     computation: ComputationSlot,
     accounts: Accounts,
+    /// See [`Setup::scope`]. A command of `exec` has that of its container.
+    scope: Option<Arc<ContainerScope>>,
     requests: Requests,
     /// One for each subscription at a broker.
     outages: Mutex<Box<[Outage]>>,
@@ -253,6 +255,11 @@ impl Container {
                 true
             }
         });
+    }
+
+    /// Tells its MQTT triggers whether to leave their shared subscriptions at [`Self::stop`].
+    pub fn depart(&self, departure: Departure) {
+        self.shared.outages.lock().iter().for_each(|outage| outage.depart(departure));
     }
 
     /// Makes [`Self::stop`] ignore the open requests of a command that does not expect the stop notice.
@@ -595,6 +602,10 @@ pub(crate) fn start(
             (cpu, accounts)
         }
     };
+    let scope = match within {
+        Some(Container { shared }) => shared.scope.clone(),
+        None => engine.scopes().open_container(&net.identity().uid),
+    };
     let (ports, serving, core_dump) = (spec.http_ports.clone(), spec.http, spec.core_dump.clone());
     let count = 1 + others.len();
     let (mut programs, mut specs) = (Vec::with_capacity(count), Vec::with_capacity(count));
@@ -622,6 +633,7 @@ pub(crate) fn start(
         cpu,
         computation: ComputationSlot::default(),
         accounts,
+        scope,
         requests: Requests::default(),
         outages: Mutex::default(),
         log: match &sink {
@@ -636,9 +648,9 @@ pub(crate) fn start(
     let net = net.with_record(shared.requests.clients.clone());
     let container = Container { shared: shared.clone() };
     let id = engine.register(container.clone());
-    let setups = specs.into_iter().map(|spec| spec.into_setup(engine, &net, &shared.accounts, &sink)).collect();
+    let setups = specs.into_iter().map(|spec| spec.into_setup(engine, &net, &shared, &sink)).collect();
     // Whatever happens below, also a panic or the end of the runtime, the container has an end.
-    let guard = EndGuard { shared, engine: engine.clone(), id };
+    let guard = EndGuard { shared, engine: engine.clone(), id, is_command: within.is_some() };
     if let Some(saved) = saved {
         let (programs, listeners) = (programs.into(), Vec::new());
         let record = Record { programs, saved, serving, net, sink, _input: input, listeners, guard };
@@ -772,11 +784,20 @@ struct EndGuard {
     shared: Arc<Shared>,
     engine: Engine,
     id: u64,
+    /// Whether it is a command of `exec`.
+    is_command: bool,
 }
 
 impl EndGuard {
-    /// Delivers the remaining output, and then reports the end.
+    fn own_scope(&self) -> Option<&ContainerScope> {
+        self.shared.scope.as_deref().filter(|_| !self.is_command)
+    }
+
+    /// Lets interfaces clean up, delivers the remaining output, and then reports the end.
     async fn finish(self, end: End, sink: &Sink, pumps: Vec<JoinHandle<()>>) {
+        if let Some(scope) = self.own_scope() {
+            Box::pin(scope.end()).await;
+        }
         let end = self.shared.with_oom_kill(end);
         if end.reason == ExitReason::Error && !end.message.is_empty() {
             sink.note(&end.message);
@@ -796,6 +817,9 @@ impl EndGuard {
 
 impl Drop for EndGuard {
     fn drop(&mut self) {
+        if let Some(scope) = self.own_scope() {
+            scope.begin_end();
+        }
         let message = "the node stopped running the container".to_owned();
         self.shared.end(End { code: CODE_KILLED, reason: ExitReason::Killed, message });
         self.engine.unregister(self.id);

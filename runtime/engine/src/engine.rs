@@ -8,7 +8,10 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use dhow_host::{ApiAccess, ClusterApi, ClusterBuckets, HostInterface, NodeMemory, Quotas, WrittenFiles};
+use dhow_host::{
+    ApiAccess, ClusterApi, ClusterBuckets, Granted, HostInterface, Interface, NodeMemory, PodScopes, Quotas,
+    WrittenFiles,
+};
 use dhow_runtime_contract::ContainerSpec;
 use dhow_spans::Tracer;
 use dhow_switch::PodNet;
@@ -158,7 +161,8 @@ struct Inner {
     buckets: Option<Arc<dyn ClusterBuckets>>,
     api_access: Option<Arc<dyn ApiAccess>>,
     cluster_api: Option<Arc<dyn ClusterApi>>,
-    interfaces: Vec<HostInterface>,
+    interfaces: Vec<Interface>,
+    scopes: PodScopes,
     spans: Tracer,
     ticker: Arc<Ticker>,
     lane: Arc<Lane>,
@@ -200,6 +204,7 @@ impl Engine {
         let setup = |error: wasmtime::Error| EngineError::Setup { detail: format!("{error:#}") };
         let failed = |source: io::Error| EngineError::Io { path: cache_dir.clone(), source };
         let ticker = Ticker::start().map_err(failed)?;
+        let interfaces: Vec<Interface> = interfaces.into_iter().map(Interface::from).collect();
         let linkers = Linkers::new(ticker.clone(), code, interfaces.clone(), busy_interval).map_err(setup)?;
         let instance_slots = InstanceSlots::new(linkers.http_instances_max(), queue_max);
         let cache = Cache::open(cache_dir.clone(), linkers, compiler, code).map_err(failed)?;
@@ -237,6 +242,7 @@ impl Engine {
                 buckets,
                 api_access,
                 cluster_api,
+                scopes: PodScopes::new(&interfaces),
                 interfaces,
                 spans,
                 ticker,
@@ -246,6 +252,9 @@ impl Engine {
             }),
         };
         engine.runtime().spawn(keep_balance(Arc::downgrade(&engine.inner), engine.inner.ticker.clone()));
+        for check in dhow_host::health_checks(&engine.inner.interfaces, engine.duties()) {
+            engine.runtime().spawn(check);
+        }
         Ok(engine)
     }
 
@@ -363,7 +372,7 @@ impl Engine {
         containers.all.len() - containers.awake.len()
     }
 
-    /// Kills all containers and waits for their ends.
+    /// Kills all containers, and waits for their ends and for the clean-up of their Pods' [`scopes`](Self::scopes).
     pub async fn shutdown(&self) {
         let containers: Vec<Container> = self.inner.containers.lock().all.values().cloned().collect();
         containers.iter().for_each(Container::kill);
@@ -375,6 +384,7 @@ impl Engine {
         if tokio::time::timeout(SHUTDOWN_MAX, ended).await.is_err() {
             tracing::warn!(left = self.inner.containers.lock().all.len(), "containers did not exit in time");
         }
+        self.inner.scopes.end_all().await;
     }
 
     /// Kills all containers, also those that start later, and drops `held` when they have ended. It needs no runtime.
@@ -438,15 +448,14 @@ impl Engine {
         self.inner.cluster_api.as_ref()
     }
 
-    /// Returns the interfaces that are counted as one of these extended resources.
-    pub(crate) fn hardware(&self, resources: &[String]) -> Vec<HostInterface> {
-        let is_requested = |(name, _): (&str, u16)| resources.iter().any(|resource| resource == name);
-        self.inner
-            .interfaces
-            .iter()
-            .filter(|interface| interface.counted_as().is_some_and(is_requested))
-            .cloned()
-            .collect()
+    /// Returns those of these extended resources that belong to an interface.
+    pub(crate) fn hardware(&self, resources: &[String]) -> Vec<Granted> {
+        Granted::among(&self.inner.interfaces, resources)
+    }
+
+    /// Returns the state that interfaces keep for each Pod.
+    pub fn scopes(&self) -> &PodScopes {
+        &self.inner.scopes
     }
 
     pub(crate) fn buckets(&self) -> Option<&Arc<dyn ClusterBuckets>> {

@@ -64,12 +64,13 @@ pub use container::faults::FaultReport;
 pub use container::{AttachLagged, Container, Io, RequestCounts};
 pub use dhow_host::{
     Answer, ApiAccess, ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiFiles, ApiKind, ApiPart, ApiSelection, ApiWatch,
-    BucketId, Caller, Change, ClusterApi, ClusterBuckets, Entry, EventQueue, HostInterface, NodeMemory,
-    SERIAL_RESOURCE_PREFIX, SendError, Value,
+    Borrowed, BucketId, Call, CallFailure, Caller, Change, ClusterApi, ClusterBuckets, Entry, EventQueue, Handler,
+    HostInterface, Interface, NodeMemory, Own, PodLease, SERIAL_RESOURCE_PREFIX, Scope, SendError, Stream,
+    StreamClosed, StreamItem, StreamSender, Value, WitType, check_interfaces, wit_types,
 };
 #[cfg(feature = "services")]
 pub use dhow_interfaces::RecoveredClaim;
-pub use dhow_interfaces::SavedSession;
+pub use dhow_interfaces::{Departure, SavedSession, SavedSubscriptions};
 pub use engine::{Config, Engine, EngineError};
 
 /// The version of Wasmtime that runs the guests.

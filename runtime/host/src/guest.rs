@@ -25,7 +25,8 @@ use crate::cluster::ClusterBuckets;
 use crate::cluster_api::ClusterApi;
 use crate::cluster_api::caller::Caller;
 use crate::descriptors::Descriptors;
-use crate::device::HostInterface;
+use crate::device::Granted;
+use crate::device::scope::ContainerScope;
 use crate::dial::Dialer;
 use crate::error::SetupError;
 use crate::files::api_access::{AccessDir, ApiAccess};
@@ -68,7 +69,9 @@ pub struct Setup {
     /// Who calls the API server for them, if they may.
     pub cluster_api: Option<Arc<dyn ClusterApi>>,
     /// The counted interfaces and serial ports that the container requests.
-    pub hardware: Vec<HostInterface>,
+    pub hardware: Vec<Granted>,
+    /// The state that an embedder's interfaces keep for the container, if the node has any.
+    pub scope: Option<Arc<ContainerScope>>,
     /// The initial working directory.
     pub working_dir: Option<String>,
     /// The Pod's network.
@@ -138,7 +141,9 @@ pub struct History {
 pub struct Services {
     pub dialer: Dialer,
     /// The counted interfaces and serial ports that the container may use.
-    pub(crate) hardware: Vec<HostInterface>,
+    pub(crate) hardware: Vec<Granted>,
+    /// See [`Setup::scope`].
+    pub(crate) scope: Option<Arc<ContainerScope>>,
     /// The variables of a Spin component.
     pub variables: Option<Box<Variables>>,
     /// Covers these and its allowed hosts, because templates can expand a small manifest a thousandfold. Even when
@@ -173,6 +178,7 @@ impl Template {
             api_access,
             cluster_api,
             hardware,
+            scope,
             working_dir,
             net,
             about,
@@ -209,6 +215,7 @@ impl Template {
             services: Arc::new(Services {
                 dialer,
                 hardware,
+                scope,
                 variables: spin_variables,
                 _settings: settings,
                 spans,

@@ -3,7 +3,7 @@
 //! A [`Template`] is built from a container's [`Setup`] when it starts or wakes, and creates a [`Guest`], the data of one
 //! Store, for each instance. [`add_to_linker`] links every WASI 0.2 interface by name, and [`add_p3_to_linker`] adds those of 0.3.
 //! Clocks, random and stdio come from `wasmtime-wasi`. Sockets, name lookup and outgoing HTTP are implemented here and
-//! use the Pod's network. A program that embeds a node can provide its own interfaces ([`HostInterface`]). Core modules
+//! use the Pod's network. A program that embeds a node can provide its own interfaces ([`Interface`]). Core modules
 //! get preview 1 from [`add_p1_to_linker`].
 //!
 //! The WASI drafts and the interfaces of Spin and wasmCloud are in `dhow-interfaces`, which keeps its state in
@@ -25,7 +25,7 @@
 //! | 5 | `guest` | the state of a container and of an instance |
 //! | 6 | `dhow`, `p1`, `p2`, `wasi_tls` | imports |
 //! | 7 | `p3` | the imports of WASI 0.3 |
-//! | 8 | `link` | the list of imports |
+//! | 8 | `link` | the list of imports; the imports from an embedding program |
 //!
 //! Invariants:
 //! * No guest ever gets a host socket: an interface that is not listed in [`link`] is a missing import, never a
@@ -78,10 +78,17 @@ pub use accounts::quota::{Quota, Quotas, SpaceNeeded};
 pub use accounts::unsaved::WorkingDirNotice;
 pub use cluster::{Answer, BucketId, Change, ClusterBuckets, Entry};
 pub use cluster_api::{ApiAnswer, ApiCall, ApiEvent, ApiFailure, ApiKind, ApiPart, ApiSelection, ApiWatch, ClusterApi};
+pub use device::call::{Call, CallFailure, Caller};
+pub use device::data::{Borrowed, Own, WitType};
 pub use device::events::{EventQueue, SendError};
+pub use device::handler::Handler;
+pub use device::health::health_checks;
+pub use device::scope::{ContainerScope, PodLease, PodScopes, Scope};
 pub use device::serial::SERIAL_RESOURCE_PREFIX;
+pub use device::stream::{Stream, StreamClosed, StreamItem, StreamSender};
+pub use device::value::{HostInterface, Value};
 pub use device::versions::is_compatible;
-pub use device::{Caller, HostInterface, Value};
+pub use device::{Granted, Interface, check_interfaces};
 pub use dial::route::Route;
 pub use dial::{DialError, Dialer, handshake};
 pub use error::SetupError;
@@ -93,9 +100,8 @@ pub use grants::{Grant, Grants, Notes};
 pub use guest::{Accounts, Guest, History, Services, Setup, Template};
 pub use http::Outgoing;
 pub use http::local::{CallOrigin, LocalCall, LocalCalls};
-pub use link::{
-    Wasi, add_interfaces_to_linker, add_to_linker, core_interfaces, imports_lifecycle, is_core_import, released_name,
-};
+pub use link::interfaces::linker_for_interfaces;
+pub use link::{Wasi, add_to_linker, core_interfaces, imports_lifecycle, is_core_import, released_name};
 pub use p1::{DHOW_MODULE, add_to_linker as add_p1_to_linker, imports_stop_notice, is_p1_extension, module_bytes};
 pub use p2::candidate::linker_for_candidate;
 pub use p2::environment::imports_working_dir;
@@ -103,3 +109,10 @@ pub use p3::add_to_linker as add_p3_to_linker;
 pub use pod::{Environment, PodInfo, StopNotice};
 pub use state::{Slot, State};
 pub use tls::{Trust, explain_tls, trusting};
+
+/// For the code that [`wit_types!`] generates.
+#[doc(hidden)]
+pub mod __wit {
+    pub use crate::device::data::Data;
+    pub use crate::device::types::{Kind, Type};
+}

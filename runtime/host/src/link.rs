@@ -1,5 +1,9 @@
 //! The list of interfaces that every build links.
 
+pub(crate) mod interfaces;
+mod streams;
+mod values;
+
 use wasmtime::component::{HasSelf, Linker};
 use wasmtime_wasi::WasiView;
 use wasmtime_wasi::cli::{WasiCli, WasiCliView};
@@ -9,11 +13,11 @@ use wasmtime_wasi::random::WasiRandom;
 use wasmtime_wasi::sockets::{WasiSockets, WasiSocketsView};
 use wasmtime_wasi_io::bindings::wasi::io;
 
-use crate::device::{CallSite, HostInterface, serial};
+use crate::device::serial;
 use crate::dhow::{self, kubernetes, pod};
 use crate::files::view::Filesystem;
+use crate::guest::Guest;
 use crate::guest::preopens::Directories;
-use crate::guest::{Guest, Services};
 use crate::p2::bindings::wasi::sockets as ours;
 use crate::p2::streams::Io;
 use crate::socket::Sockets;
@@ -125,17 +129,6 @@ pub fn core_interfaces() -> impl Iterator<Item = (&'static str, &'static str)> {
 /// Whether a program with these imports expects to be notified before it is terminated.
 pub fn imports_lifecycle<'a>(mut imports: impl Iterator<Item = &'a str>) -> bool {
     imports.any(|name| name.starts_with(pod::LIFECYCLE))
-}
-
-/// Links what the machine itself offers.
-pub fn add_interfaces_to_linker(linker: &mut Linker<Guest>, interfaces: &[HostInterface]) -> wasmtime::Result<()> {
-    interfaces.iter().try_for_each(|interface| interface.add_to_linker(linker, call_site))
-}
-
-fn call_site(guest: &Guest) -> CallSite<'_> {
-    guest.note_outside_use();
-    let Services { dialer, hardware, .. } = &*guest.services;
-    CallSite { net: &dialer.net, container: &guest.about.container, granted: hardware, stop: &guest.stop }
 }
 
 /// Links every interface that a container of WASI 0.2 may import. The list is spelled out, so that an interface nobody thought of

@@ -61,7 +61,8 @@ pub(super) async fn prepare(
         .ok_or_else(gone)?;
     let image = commands::main(containers, &pod, at, image.ok_or_else(gone)?);
     let hardware = containers.sandboxes.with(&at.uid, |sandbox| sandbox.hardware.clone()).ok_or_else(gone)?;
-    hardware.get_or_try_init(|| containers.hardware.allocate(&pod)).await.map_err(StartFault::Config)?;
+    let admit = || containers.hardware.admit(&containers.engine, &at.uid, &pod);
+    hardware.get_or_try_init(admit).await.map_err(StartFault::Config)?;
     // What is left of earlier ones, because the agent was stopped or a command was begun as they ended.
     if containers.sandboxes.may_have_run(&at.uid, &at.container) {
         let private = containers.layout.private(&at.uid, &at.container, attempt).ok_or_else(gone)?;

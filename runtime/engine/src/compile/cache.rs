@@ -19,14 +19,14 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::time::{Instant, SystemTime};
 
-use dhow_host::Guest;
+use dhow_host::{Guest, Interface};
 use dhow_interfaces::Handlers;
 use dhow_runtime_contract::EntryPoint;
 use parking_lot::Mutex;
 use wasmtime::component::{Component, Linker};
 
 use crate::compile::limits::CompileLimits;
-use crate::compile::linkers::{EngineFamily, Linkers};
+use crate::compile::linkers::{EngineFamily, Linkers, resolve_imports};
 use crate::compile::module;
 use crate::compile::process::{Compiler, Worker, read_program};
 use crate::compile::program::{self, Command, Linked, LoadError, Pre};
@@ -252,7 +252,9 @@ impl Cache {
         self.check(wasm).inspect_err(|error| self.note_refusal(digest, error))?;
         let file = self.unnamed(digest);
         let family = self.compiler.compile(wasm, &file, &Target::quick(), &CompileJob::default());
-        let linked = family.and_then(|family| link(&file, digest, family, &|family| self.linkers.get_quick(family)));
+        let linked = family.and_then(|family| {
+            link(&file, digest, family, self.linkers.interfaces(), &|family| self.linkers.get_quick(family))
+        });
         // The mapping outlives the name. A file that cannot be removed is replaced by the optimized code.
         let _removed = fs::remove_file(&file);
         match linked {
@@ -349,7 +351,7 @@ impl Cache {
     }
 
     fn open_compiled(&self, path: &Path, digest: &str, family: EngineFamily) -> Result<Linked, LoadError> {
-        link(path, digest, family, &|family| self.linkers.get(family))
+        link(path, digest, family, self.linkers.interfaces(), &|family| self.linkers.get(family))
     }
 }
 
@@ -358,6 +360,7 @@ fn link<'a>(
     path: &Path,
     digest: &str,
     family: EngineFamily,
+    interfaces: &[Interface],
     linkers: &dyn Fn(EngineFamily) -> Result<&'a Linker<Guest>, String>,
 ) -> Result<Linked, LoadError> {
     let linker_of = |entry| linkers(EngineFamily { entry, ..family }).map_err(|why| LoadError::Failed { why });
@@ -374,9 +377,7 @@ fn link<'a>(
         }
     }
     let component = component.map_err(|error| LoadError::Unfit { detail: format!("{error:#}") })?;
-    let pre = dhow_interfaces::instantiate_pre(linker, &component).map_err(|error| LoadError::Compile {
-        detail: format!("an import differs from the node's; rebuild it with a current SDK: {error:#}"),
-    })?;
+    let pre = resolve_imports(linker, &component, interfaces).map_err(|detail| LoadError::Compile { detail })?;
     let has_command = Command::new(pre.clone(), family.wasi).is_ok();
     let entered = Handlers::find(&pre).and_then(|handlers| Ok((Pre::new(pre, family)?, handlers)));
     let (pre, handlers) = entered.map_err(|error| {
@@ -390,7 +391,8 @@ fn link<'a>(
     if has_command && matches!(linked.pre, Pre::Http(_)) {
         // In the engine of commands, so that it takes no slot of the pool and gets a command's stack.
         let linker = linker_of(EntryPoint::Command)?;
-        let pre = map(linker, path).and_then(|component| dhow_interfaces::instantiate_pre(linker, &component));
+        let pre = map(linker, path)
+            .and_then(|component| resolve_imports(linker, &component, interfaces).map_err(wasmtime::Error::msg));
         let command = pre.and_then(|pre| Command::new(pre, family.wasi));
         linked.command = Some(command.map_err(|error| LoadError::Failed { why: format!("{error:#}") })?);
     }

@@ -13,12 +13,12 @@ use std::sync::{Arc, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use dhow_host::{HostInterface, NodeMemory, Wasi};
+use dhow_host::{Interface, NodeMemory, Wasi};
 use parking_lot::Mutex;
 use wasmtime::{Engine, PoolingAllocationConfig};
 
 use crate::compile::cache::map;
-use crate::compile::linkers::{EngineFamily, link_imports, pool_settings, settings};
+use crate::compile::linkers::{EngineFamily, link_imports, pool_settings, resolve_imports, settings};
 use crate::compile::target::Target;
 use crate::cpu::ticker::Ticker;
 use crate::serve::handler::ProxyPre;
@@ -48,7 +48,7 @@ const SPARE_BYTES_PER_POOL: u64 = 4 * 2 * MEMORIES_MAX as u64 * KEEP_RESIDENT_BY
 /// State shared by the dedicated pools of a node.
 pub(crate) struct DedicatedPools {
     ticker: Arc<Ticker>,
-    interfaces: Vec<HostInterface>,
+    interfaces: Vec<Interface>,
     /// The number of [`Place`]s.
     open: AtomicU64,
     busy_interval: Duration,
@@ -86,7 +86,7 @@ pub(crate) struct PooledProgram {
 }
 
 impl DedicatedPools {
-    pub(crate) fn new(ticker: Arc<Ticker>, interfaces: Vec<HostInterface>, busy_interval: Duration) -> Arc<Self> {
+    pub(crate) fn new(ticker: Arc<Ticker>, interfaces: Vec<Interface>, busy_interval: Duration) -> Arc<Self> {
         Arc::new(Self { ticker, interfaces, open: AtomicU64::new(0), busy_interval })
     }
 
@@ -209,11 +209,12 @@ impl DedicatedPool {
             .table_keep_resident(TABLE_KEEP_RESIDENT_BYTES);
         let engine =
             Engine::new(settings(self.family.wasi, &Target::here(self.family.code))?.allocation_strategy(pool))?;
-        let linker = link_imports(&engine, self.family.wasi, &self.pools.ticker, &self.pools.interfaces)?;
+        let linker = link_imports(&engine, self.family.wasi, &self.pools.ticker)?;
         let component = map(&linker, &self.code)?;
         let needs = component.resources_required().ok_or_else(|| wasmtime::Error::msg("it imports a core module"))?;
         let instances_max = (MEMORIES_MAX / needs.num_memories.max(1)).min(TABLES_MAX / needs.num_tables.max(1));
-        let pre = ProxyPre::new(dhow_interfaces::instantiate_pre(&linker, &component)?, self.family.wasi)?;
+        let pre = resolve_imports(&linker, &component, &self.pools.interfaces).map_err(wasmtime::Error::msg)?;
+        let pre = ProxyPre::new(pre, self.family.wasi)?;
         Ok(PooledProgram { pre, instances_max: instances_max as usize, _place: place })
     }
 }

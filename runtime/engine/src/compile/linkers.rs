@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use dhow_host::{Guest, HostInterface, Wasi};
+use dhow_host::{Guest, Interface, Wasi};
 use dhow_runtime_contract::EntryPoint;
 use dhow_runtime_contract::code::CodeFormat;
-use wasmtime::component::Linker;
+use wasmtime::component::{Component, InstancePre, Linker};
 use wasmtime::{
     Enabled, Engine, InstanceAllocationStrategy, PoolingAllocationConfig, WasmBacktraceDetails, WasmFeatures,
 };
@@ -113,7 +113,7 @@ pub(crate) struct Linkers {
     ticker: Arc<Ticker>,
     code: Code,
     /// What the machine itself offers.
-    interfaces: Vec<HostInterface>,
+    interfaces: Vec<Interface>,
     dedicated: Arc<DedicatedPools>,
 }
 
@@ -125,14 +125,14 @@ impl Linkers {
     pub(crate) fn new(
         ticker: Arc<Ticker>,
         code: Code,
-        interfaces: Vec<HostInterface>,
+        interfaces: Vec<Interface>,
         busy_interval: Duration,
     ) -> wasmtime::Result<Self> {
         let dedicated = DedicatedPools::new(ticker.clone(), interfaces.clone(), busy_interval);
         let linkers = Self { made: Default::default(), quick: Default::default(), ticker, code, interfaces, dedicated };
         for (family, made) in EngineFamily::ALL.into_iter().zip(&linkers.made) {
             if !linkers.is_lazy(family) {
-                let linker = make(family, &Target::here(family.code), &linkers.ticker, &linkers.interfaces)?;
+                let linker = make(family, &Target::here(family.code), &linkers.ticker)?;
                 made.get_or_init(|| Ok(linker));
             }
         }
@@ -160,7 +160,7 @@ impl Linkers {
     }
 
     /// What the machine itself offers.
-    pub(crate) fn interfaces(&self) -> &[HostInterface] {
+    pub(crate) fn interfaces(&self) -> &[Interface] {
         &self.interfaces
     }
 
@@ -184,7 +184,7 @@ impl Linkers {
         family: EngineFamily,
         target: &Target,
     ) -> Result<&'a Linker<Guest>, String> {
-        made.get_or_init(|| make(family, target, &self.ticker, &self.interfaces).map_err(|error| format!("{error:#}")))
+        made.get_or_init(|| make(family, target, &self.ticker).map_err(|error| format!("{error:#}")))
             .as_ref()
             .map_err(Clone::clone)
     }
@@ -225,12 +225,7 @@ pub(crate) fn settings(wasi: Wasi, target: &Target) -> wasmtime::Result<wasmtime
     Ok(config)
 }
 
-fn make(
-    family: EngineFamily,
-    target: &Target,
-    ticker: &Ticker,
-    interfaces: &[HostInterface],
-) -> wasmtime::Result<Linker<Guest>> {
+fn make(family: EngineFamily, target: &Target, ticker: &Ticker) -> wasmtime::Result<Linker<Guest>> {
     let mut config = settings(family.wasi, target)?;
     if family.has_large_stack() {
         config.max_wasm_stack(COMMAND_STACK_BYTES).async_stack_size(COMMAND_STACK_BYTES + HOST_STACK_BYTES);
@@ -246,21 +241,27 @@ fn make(
     } else {
         Engine::new(&config)?
     };
-    link_imports(&engine, family.wasi, ticker, interfaces)
+    link_imports(&engine, family.wasi, ticker)
 }
 
 /// Returns the linker of a new engine, and lets the ticker interrupt its guests.
-pub(crate) fn link_imports(
-    engine: &Engine,
-    wasi: Wasi,
-    ticker: &Ticker,
-    interfaces: &[HostInterface],
-) -> wasmtime::Result<Linker<Guest>> {
+pub(crate) fn link_imports(engine: &Engine, wasi: Wasi, ticker: &Ticker) -> wasmtime::Result<Linker<Guest>> {
     ticker.add(engine.weak());
     let mut linker = Linker::new(engine);
     dhow_interfaces::add_to_linker(&mut linker, wasi)?;
-    dhow_host::add_interfaces_to_linker(&mut linker, interfaces)?;
     Ok(linker)
+}
+
+/// Resolves the imports of a component, also those from the machine's own interfaces.
+pub(crate) fn resolve_imports(
+    linker: &Linker<Guest>,
+    component: &Component,
+    interfaces: &[Interface],
+) -> Result<InstancePre<Guest>, String> {
+    let extended = dhow_host::linker_for_interfaces(linker, component, interfaces)
+        .map_err(|error| format!("an import differs from the node's interface; build both from one WIT: {error:#}"))?;
+    dhow_interfaces::instantiate_pre(extended.as_ref().unwrap_or(linker), component)
+        .map_err(|error| format!("an import differs from the node's; rebuild it with a current SDK: {error:#}"))
 }
 
 /// Returns the settings of the shared pool.

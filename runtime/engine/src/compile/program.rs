@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::{Arc, LazyLock, OnceLock};
 
-use dhow_host::{Guest, HostInterface, Wasi, WorkingDirSource, imports_lifecycle, released_name};
+use dhow_host::{Guest, Interface, Wasi, WorkingDirSource, imports_lifecycle, released_name};
 use dhow_interfaces::{
     Handlers, SpinHandlerPre, event_export, is_known_import, is_p1_extension, is_stubbed_import, origin_of,
     required_wasi,
@@ -376,7 +376,7 @@ pub(crate) struct Shape {
 }
 
 /// Reads the outside of a program and refuses what cannot run on a node whose machine offers these interfaces.
-pub(crate) fn inspect(wasm: &[u8], interfaces: &[HostInterface]) -> Result<Shape, LoadError> {
+pub(crate) fn inspect(wasm: &[u8], interfaces: &[Interface]) -> Result<Shape, LoadError> {
     shape_of(wasm, |name| interfaces.iter().any(|interface| interface.serves(name)))
 }
 
@@ -662,7 +662,7 @@ mod tests {
     fn a_machine_offers_interfaces_of_its_own_and_a_compiler_does_not_judge_those_of_others() {
         let run = r#"(instance $i) (export "wasi:cli/run@0.2.0" (instance $i))"#;
         let program = wat(&format!(r#"(component (import "acme:printer/paper@1.0.0" (instance)) {run})"#));
-        let printer = HostInterface::new("acme:printer/paper@1.2.0");
+        let printer = Interface::new("acme:printer/paper@1.2.0");
         super::inspect(&program, &[printer]).unwrap();
         assert!(matches!(inspect(&program), Err(LoadError::UnknownImport { .. })));
         #[cfg(feature = "compiler")]

@@ -147,7 +147,7 @@ async fn rebuild(record: &mut Record) -> Result<Vec<Template>, End> {
             }
             _ => {}
         }
-        let setups = saved.iter().map(|saved| saved.spec.unpack().into_setup(engine, net, &shared.accounts, sink));
+        let setups = saved.iter().map(|saved| saved.spec.unpack().into_setup(engine, net, shared, sink));
         let error = match setups.map(Template::new).collect::<Result<_, _>>() {
             Ok(templates) => return Ok(templates),
             Err(error) => error.to_string(),

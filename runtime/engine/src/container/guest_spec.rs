@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use dhow_host::{Accounts, PodInfo, Setup};
+use dhow_host::{PodInfo, Setup};
 use dhow_runtime_contract::{ContainerSpec, ImageDir, Mount, Scratch, SpinComponent};
 use dhow_switch::PodNet;
 
+use super::Shared;
 use crate::engine::Engine;
 use crate::io::output::Sink;
 
@@ -48,7 +49,7 @@ impl From<ContainerSpec> for GuestSpec {
 
 impl GuestSpec {
     /// Adds the services of the node and the container's own network, accounts and log.
-    pub(super) fn into_setup(self, engine: &Engine, net: &PodNet, accounts: &Accounts, sink: &Sink) -> Setup {
+    pub(super) fn into_setup(self, engine: &Engine, net: &PodNet, shared: &Shared, sink: &Sink) -> Setup {
         let sink = sink.clone();
         Setup {
             args: self.args,
@@ -59,6 +60,7 @@ impl GuestSpec {
             cluster_api: engine.cluster_api().filter(|_| self.api_access.is_some()).cloned(),
             api_access: self.api_access.and_then(|path| Some((path, engine.api_access()?.clone()))),
             hardware: engine.hardware(&self.extended_resources),
+            scope: shared.scope.clone(),
             working_dir: self.working_dir,
             net: net.clone(),
             about: self.about,
@@ -67,7 +69,7 @@ impl GuestSpec {
             spin: self.spin,
             notes: Arc::new(move |line| sink.note(line)),
             spans: engine.spans().clone(),
-            accounts: accounts.clone(),
+            accounts: shared.accounts.clone(),
         }
     }
 }

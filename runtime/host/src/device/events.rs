@@ -6,10 +6,10 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use dhow_switch::PodNet;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
+use super::call::Call;
 use crate::pod::StopNotice;
 
 /// Events that wait for one Pod: some seconds of a fast sensor. Further ones are refused.
@@ -19,7 +19,7 @@ const BYTES_MAX: u32 = 4 << 20;
 /// The longest wait in a container that has been asked to stop. With none, a loop that goes on would spin.
 const STOPPING_WAIT: Duration = Duration::from_millis(100);
 
-/// Sends events to Pods, which read them through [`HostInterface::events`](super::HostInterface::events). Cheap to clone.
+/// Sends events to Pods, which read them through [`HostInterface::events`](crate::HostInterface::events). Cheap to clone.
 ///
 /// A Pod gets its own queue when it first asks for an event, and keeps it while its containers restart. Each event is
 /// returned once, in order. Queues are in memory, and end with their Pod.
@@ -75,8 +75,10 @@ impl EventQueue {
 
     /// Returns the queue of a Pod, and creates it if necessary.
     #[expect(clippy::disallowed_methods, reason = "the embedding program fills it, not a tenant")]
-    pub(super) fn listen(&self, net: &PodNet) -> Arc<Inbox> {
-        let (uid, pod, mut inboxes) = (net.identity().uid.as_str(), net.lifetime(), self.0.lock());
+    pub(super) fn listen(&self, call: &Call) -> Arc<Inbox> {
+        let uid = call.caller().uid.as_str();
+        let pod = call.0.pod_lifetime.clone();
+        let mut inboxes = self.0.lock();
         // A Pod that is set up again keeps its UID.
         if let Some(inbox) = inboxes.get(uid).filter(|inbox| inbox.pod.ptr_eq(&pod)) {
             return inbox.clone();

@@ -167,7 +167,7 @@ pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
 
 impl Guest {
     pub(crate) fn serial_devices(&self) -> impl Iterator<Item = &Arc<Device>> {
-        self.services.hardware.iter().filter_map(|interface| interface.serial.as_ref())
+        self.services.hardware.iter().filter_map(|granted| granted.serial.as_ref())
     }
 }
 

@@ -69,6 +69,7 @@ impl Instance {
             api_access: None,
             cluster_api: None,
             hardware: Vec::new(),
+            scope: None,
             working_dir: None,
             net: Switch::new(dhow_switch::Config::new(NodeName::new("n1"), ip)).add_pod(pod),
             about: PodInfo { node: "n1".into(), container: "main".into(), labels: Vec::new() },
