@@ -57,7 +57,7 @@ enum Address {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ports {
     All,
-    HostPorts,
+    OnlyHost,
     None,
 }
 

@@ -249,7 +249,7 @@ impl Builder {
 
     /// Leaves the node ports and Ingress ports to another node of this process.
     pub fn only_host_ports(mut self) -> Self {
-        self.ports = Ports::HostPorts;
+        self.ports = Ports::OnlyHost;
         self
     }
 

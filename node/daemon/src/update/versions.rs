@@ -11,6 +11,7 @@ use dhow_fleet::update::installer::{JOURNAL_FORMAT, Journal};
 use dhow_fleet::update::keys::{KEYS_FORMAT, Keys};
 use dhow_fleet::update::{RECORD_FORMAT, Record};
 use dhow_image::release::Variant;
+use serde::de::DeserializeOwned;
 
 #[derive(Clone)]
 pub(crate) struct Versions {
@@ -44,7 +45,7 @@ impl Versions {
 
     /// Returns the stored record. Without a readable one, the installed binary runs.
     pub(super) fn load(&self) -> Record {
-        self.read("record", |record: &Record| record.format == RECORD_FORMAT).unwrap_or_default()
+        self.read("record", has_format::<Record, RECORD_FORMAT>).unwrap_or_default()
     }
 
     pub(super) fn save(&self, record: &Record) -> io::Result<()> {
@@ -52,22 +53,21 @@ impl Versions {
     }
 
     pub(super) fn load_journal(&self) -> Option<Journal> {
-        self.read("journal", |journal: &Journal| journal.format == JOURNAL_FORMAT)
+        self.read("journal", has_format::<Journal, JOURNAL_FORMAT>)
     }
 
     pub(super) fn save_journal(&self, journal: &Journal) -> io::Result<()> {
         self.write("journal", &super::to_json(journal))
     }
 
-    fn read<T: serde::de::DeserializeOwned>(&self, name: &str, is_known: fn(&T) -> bool) -> Option<T> {
-        let decode = |bytes: &[u8]| serde_json::from_slice(bytes).ok().filter(is_known);
-        let read = mirrored::read(&self.root.join(name), Access::Private, |bytes| decode(bytes).is_some());
+    fn read<T: DeserializeOwned>(&self, name: &str, is_valid: fn(&[u8]) -> bool) -> Option<T> {
+        let read = mirrored::read(&self.root.join(name), Access::Private, is_valid);
         if let Err(err) = &read
             && err.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(%err, "cannot read `updates/{name}`; running the installed version");
         }
-        decode(&read.ok()?)
+        serde_json::from_slice(&read.ok()?).ok()
     }
 
     fn write(&self, name: &str, json: &str) -> io::Result<()> {
@@ -123,4 +123,9 @@ impl Versions {
         let stored = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<Version>().ok());
         stored.filter(|version| !keep.contains(version)).for_each(|version| self.remove(&version));
     }
+}
+
+fn has_format<T: DeserializeOwned, const NUMBER: u32>(bytes: &[u8]) -> bool {
+    let has_number = serde_json::from_slice::<dhow_api::Tree>(bytes).is_ok_and(|tree| tree["format"] == NUMBER);
+    has_number && serde_json::from_slice::<T>(bytes).is_ok()
 }
