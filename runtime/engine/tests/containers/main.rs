@@ -12,6 +12,7 @@ mod forward;
 mod guests;
 mod host_memory;
 mod http2;
+mod interfaces;
 mod life;
 mod linking;
 mod messaging;
