@@ -10,6 +10,7 @@ mod cgroup;
 mod chain;
 mod cluster;
 mod control;
+mod edges;
 mod kubernetes;
 mod namespace;
 mod network;
@@ -38,7 +39,7 @@ struct Args {
     /// The benchmark to run
     what: What,
     /// Number of rounds for `dormant`, `links`, `sockets` and `templates` [default: 5], of Deployments for `latency`
-    /// [default: 100], or of kills for `failover` [default: 50]
+    /// [default: 100], of kills for `failover` [default: 50], or of edges for `edges` [default: 1000]
     #[arg(long)]
     rounds: Option<usize>,
     /// Duration of each rate measurement, in seconds
@@ -122,6 +123,8 @@ enum What {
     Traffic,
     /// Memory of the agent without a compiler, with ten HTTP Pods in a cgroup of 64 MB
     SmallAgent,
+    /// Time from an edge on a stand-in GPIO line until a program reacts
+    Edges,
 }
 
 #[tokio::main]
@@ -156,6 +159,7 @@ async fn main() -> anyhow::Result<()> {
             traffic::measure(traffic::Size { agents: args.agents.into(), members, idle_s: args.idle_seconds }).await
         }
         What::SmallAgent => small_agent::measure().await,
+        What::Edges => edges::measure(rounds(1000)).await,
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests agents on devices: `samples/sensor` with a pseudo-terminal as its serial port, and a small address space.
 
+mod thermostat;
+
 use crate::harness::{TIMEOUT, eventually, get_once, http_get, own_address, plug};
 use crate::members::Member;
 use dhow_testing::{Launch, Lines};

@@ -1,10 +1,17 @@
 //! The node's counted interfaces as extended resources: what it advertises, and which Pods hold them.
 //!
 //! The scheduler's count is not enough, because a Pod can name its node, and a force-deleted one still runs for a moment.
+//! The modules below offer GPIO lines and I²C devices as such interfaces.
+
+pub(crate) mod devices;
+mod fault;
+pub(crate) mod gpio;
+pub(crate) mod i2c;
+mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::FileTypeExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,6 +28,12 @@ use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 const ADVERTISED_FILE: &str = "advertised-resources";
 /// Maximum time that a Pod waits for another to release a resource. Then its start fails, and is retried.
 const RELEASE_MAX: Duration = Duration::from_secs(2);
+/// The prefix of each resource that only an agent's option provides, with the kind of hardware and that option.
+const OWN_RESOURCES: [(&str, &str, &str); 3] = [
+    (SERIAL_RESOURCE_PREFIX, "serial port", "--serial-port"),
+    (gpio::RESOURCE_PREFIX, "GPIO line", "--gpio-line"),
+    (i2c::RESOURCE_PREFIX, "I2C device", "--i2c-device"),
+];
 
 /// A Pod's units and the state that interfaces keep for it, from the start of its first container until its sandbox is
 /// removed.
@@ -98,15 +111,17 @@ impl Hardware {
     }
 
     /// Takes all units that a Pod requests, or none. Resources that this agent does not provide are not counted, except
-    /// for serial ports.
+    /// for Dhow's own.
     async fn allocate(&self, pod: &Pod) -> Result<Vec<Units>, String> {
         let mut units = Vec::new();
         for (name, wanted) in spec::extended_requests(pod) {
             let Some(pool) = self.0.get(&name) else {
-                match name.strip_prefix(SERIAL_RESOURCE_PREFIX) {
-                    Some(port) => return Err(format!("this node has no serial port `{port}`; see its --serial-port")),
-                    None => continue,
+                for (prefix, kind, option) in OWN_RESOURCES {
+                    if let Some(device) = name.strip_prefix(prefix) {
+                        return Err(format!("this node has no {kind} `{device}`; see its {option}"));
+                    }
                 }
+                continue;
             };
             let count = pool.count;
             let Some(wanted) = u16::try_from(wanted).ok().filter(|wanted| *wanted <= count) else {
@@ -136,11 +151,16 @@ fn check_name(name: &str) -> Result<(), String> {
 pub fn parse_serial_port(text: &str) -> Result<HostInterface, String> {
     let (name, path) = text.split_once('=').ok_or("a serial port must have the form NAME=DEVICE")?;
     check_name(&format!("{SERIAL_RESOURCE_PREFIX}{name}"))?;
+    Ok(HostInterface::serial_port(name, device_path(path, "/dev/ttyUSB0")?))
+}
+
+/// Checks the path of a device, which may be absent.
+fn device_path(path: &str, example: &str) -> Result<PathBuf, String> {
     let is_other_file = std::fs::metadata(path).is_ok_and(|found| !found.file_type().is_char_device());
     if !Path::new(path).is_absolute() || is_other_file {
-        return Err(format!("`{path}` is not the absolute path of a character device, such as /dev/ttyUSB0"));
+        return Err(format!("`{path}` is not the absolute path of a character device, such as {example}"));
     }
-    Ok(HostInterface::serial_port(name, path))
+    Ok(path.into())
 }
 
 #[cfg(test)]
@@ -200,6 +220,7 @@ mod tests {
             (json!({"a.b/fan": "1", "a.b/pump": "2"}), "`a.b/pump` is in use"),
             (json!({"a.b/pump": "65537"}), "but this node has 2"),
             (json!({"serial.dhow.dev/meter": "1"}), "no serial port `meter`"),
+            (json!({"gpio.dhow.dev/door": "1"}), "no GPIO line `door`; see its --gpio-line"),
         ] {
             assert!(allocate(requests).await.unwrap_err().contains(part), "{part}");
         }

@@ -213,6 +213,9 @@ pub use dhow_logs::Retention as LogRetention;
 pub use dhow_mesh::Cidr;
 pub use dhow_spans::Settings as OtlpSettings;
 pub use error::NodeError;
+pub use hardware::devices::device_interfaces;
+pub use hardware::gpio::GpioLine;
+pub use hardware::i2c::I2cDevice;
 pub use hardware::parse_serial_port;
 pub use last_known::secret_key::KeepSecrets;
 pub use logs::{LogConfig, LogExport, parse_size};
@@ -220,6 +223,13 @@ pub use node::{Node, SHUTDOWN_GRACE};
 pub use state::{NodeState, NodeWatch, PodState};
 pub use update::firmware::{Firmware, FirmwareSteps};
 pub use volumes::shares::Shares;
+
+/// For Dhow's tests and benchmarks: GPIO lines and I²C devices without hardware.
+#[doc(hidden)]
+pub mod stand_in {
+    pub use crate::hardware::gpio::stand_in::Wire;
+    pub use crate::hardware::i2c::{Message, Target};
+}
 
 /// Types that few programs need to name: those of some settings, and the causes of errors.
 pub mod types {

@@ -28,7 +28,7 @@ const OF_SERVERS: &[Heading] = &[
     ("Joining a cluster", &["server", "join", "token"]),
     ("Backups", &["backup"]),
     ("Logs, metrics and traces", &["log-", "otlp-", "metrics-", "ready-"]),
-    ("Access to the host", &["allow-", "file-image", "share", "serial-"]),
+    ("Access to the host", &["allow-", "file-image", "share", "serial-", "gpio-", "i2c-"]),
     ("Pods and images", &["scheduler-", "eviction-", "scrub-", "shutdown-", "registry-", "compile", "pulley"]),
 ];
 const OF_RUN: &[Heading] =

@@ -59,6 +59,14 @@ pub(crate) struct NodeArgs {
     /// Offer this serial device to Pods that request the resource serial.dhow.dev/NAME; can be repeated
     #[arg(long = "serial-port", value_name = "NAME=DEVICE", value_parser = dhow_node::parse_serial_port)]
     serial_ports: Vec<dhow_node::HostInterface>,
+    /// Offer this GPIO line to Pods that request the resource gpio.dhow.dev/NAME; can be repeated. OPTIONS is
+    /// `output,safe=low|high` or `input[,pull-up|pull-down][,debounce=PERIOD]`
+    #[arg(long = "gpio-line", value_name = "NAME=CHIP:NUMBER,OPTIONS")]
+    gpio_lines: Vec<dhow_node::GpioLine>,
+    /// Offer this I2C device to Pods that request the resource i2c.dhow.dev/NAME, e.g. thermometer=/dev/i2c-1:0x48; can
+    /// be repeated
+    #[arg(long = "i2c-device", value_name = "NAME=BUS:ADDRESS,...")]
+    i2c_devices: Vec<dhow_node::I2cDevice>,
     /// Keep the Secrets of Pods, Ingresses and Gateways on disk, encrypted, for use while offline; a start without
     /// this flag removes them
     #[arg(long)]
@@ -158,6 +166,8 @@ impl NodeArgs {
         node = self.metrics_bind_address.into_iter().fold(node, Builder::metrics_address);
         node = self.proxy_bind_address.into_iter().fold(node, Builder::proxy_address);
         node = self.serial_ports.iter().cloned().fold(node, Builder::interface);
+        let devices = dhow_node::device_interfaces(&self.gpio_lines, &self.i2c_devices).map_err(anyhow::Error::msg)?;
+        node = devices.into_iter().fold(node, Builder::interface);
         if let Some(port) = self.ready_port {
             node = node.ready_address((self.node_ip.unwrap_or([0; 4].into()), port).into());
         }
