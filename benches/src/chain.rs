@@ -1,5 +1,6 @@
 //! Measures a chain of shops with real agent processes: all join at once, return after a restart of the control node,
-//! and get a release while some devices are broken and shops close in turn.
+//! and get a release while some devices are broken and shops close in turn. Another case compares releases with and
+//! without edits of the devices' settings.
 
 use crate::cgroup::Group;
 use crate::cluster::{dhow, post, run_client, start_node};
@@ -28,18 +29,23 @@ const BROKEN_EVERY: usize = 50;
 const QUOTA_US: u64 = 20_000;
 /// The time for which a third of the shops is closed.
 const NIGHT: Duration = Duration::from_secs(120);
+/// The time between two edits, each of one device's settings.
+const EDIT_INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT: Duration = Duration::from_secs(1_800);
 /// The lists cost the control node processor time too.
 const POLL: Duration = Duration::from_secs(2);
 const SET: &str = "/apis/apps/v1/namespaces/default/daemonsets/till";
 
-/// `only` names the cases to run: `free`, `held` or `release`. All run if it is empty.
+/// `only` names the cases to run: `free`, `held`, `release` or `edits`. All run if it is empty.
 pub(crate) async fn measure(devices: usize, only: &[String]) -> anyhow::Result<()> {
     rlimit::increase_nofile_limit(u64::MAX).context("raising the open-file limit")?;
     let wants = |case: &str| only.is_empty() || only.iter().any(|it| it == case);
-    if wants("free") || wants("release") {
+    if wants("free") || wants("release") || wants("edits") {
         let mut chain = Chain::start(devices, None).await?;
         chain.join_and_return().await?;
+        if wants("edits") {
+            chain.compare_edits().await?;
+        }
         if wants("release") {
             chain.release().await?;
         }
@@ -70,7 +76,7 @@ impl<'a> Chain<'a> {
         let control = start_node(&mut dhow()?.server(dir.path().join("control"), "127.0.0.1:0"))?;
         let kubeconfig = dir.path().join("control/dhow.kubeconfig");
         let client = Client::new(Config::from_kubeconfig(&kubeconfig)?)?;
-        for tag in ["till:1", "till:2"] {
+        for tag in ["till:1", "till:2", "till:3", "till:4"] {
             run_client(&kubeconfig, &["push", "samples/hello-http/hello-http.wasm", tag])?;
         }
         for shop in 0..devices.div_ceil(SHOP_TILLS) {
@@ -159,8 +165,7 @@ impl<'a> Chain<'a> {
 
     async fn release(&mut self) -> anyhow::Result<()> {
         let (began, used) = (Instant::now(), cpu(self.control.id())?);
-        let patch = json!({"spec": {"template": {"spec": {"containers": [{"name": "main", "image": "till:2"}]}}}});
-        let generation = meta::generation(&self.client.patch(SET, PatchType::Strategic, &patch).await?);
+        let generation = self.set_image("till:2").await?;
         let third = self.devices.div_ceil(3).next_multiple_of(SHOP_TILLS);
         for turn in 0.. {
             // The first wave is in the first third.
@@ -170,16 +175,7 @@ impl<'a> Chain<'a> {
             agents.iter_mut().try_for_each(|agent| agent.signal(libc::SIGTERM))?;
             let morning = Instant::now() + NIGHT;
             while Instant::now() < morning {
-                let set = self.client.get(SET).await?;
-                let status = Status::of(&set).unwrap_or_default();
-                ensure!(
-                    status.phase != Phase::Halted && began.elapsed() < TIMEOUT,
-                    "{}: {}",
-                    status.phase.as_str(),
-                    status.message
-                );
-                let is_seen = set["status"]["observedGeneration"] == generation;
-                if is_seen && status.phase == Phase::Complete && status.updated >= self.healthy() {
+                if let Some(status) = self.finished(generation, began).await? {
                     figure(
                         "a release, tills updated",
                         format!("{} of {} that were not broken", status.updated, self.healthy()),
@@ -192,6 +188,54 @@ impl<'a> Chain<'a> {
             self.switch_on(closed)?;
         }
         Ok(())
+    }
+
+    /// Times a release without edits, and one during which the settings of one device change every ten seconds.
+    async fn compare_edits(&self) -> anyhow::Result<()> {
+        let mut seconds = Vec::new();
+        let mut edit_count = 0;
+        // The step is a prime, so the edits reach devices before, in and after their wave.
+        let mut devices = (1..).map(|turn| turn * 211 % self.devices).filter(|device| !is_broken(*device));
+        for (image, has_edits) in [("till:3", false), ("till:4", true)] {
+            let began = Instant::now();
+            let generation = self.set_image(image).await?;
+            while self.finished(generation, began).await?.is_none() {
+                if has_edits && began.elapsed() >= EDIT_INTERVAL * edit_count {
+                    edit_count += 1;
+                    let device = devices.next().context("no device is healthy")?;
+                    let path = format!("/api/v1/namespaces/default/configmaps/till.node.till-{device:03}");
+                    self.client
+                        .patch(&path, PatchType::Merge, &json!({"data": {"PRICE": edit_count.to_string()}}))
+                        .await?;
+                }
+                sleep(POLL).await;
+            }
+            seconds.push(began.elapsed().as_secs_f64());
+        }
+        figure("a release without edits", format!("{:.0} s", seconds[0]));
+        let ratio = seconds[1] / seconds[0];
+        figure(&format!("a release with {edit_count} edits"), format!("{:.0} s, {ratio:.2} times as long", seconds[1]));
+        Ok(())
+    }
+
+    /// Begins a release, and returns its generation.
+    async fn set_image(&self, image: &str) -> anyhow::Result<i64> {
+        let patch = json!({"spec": {"template": {"spec": {"containers": [{"name": "main", "image": image}]}}}});
+        Ok(meta::generation(&self.client.patch(SET, PatchType::Strategic, &patch).await?))
+    }
+
+    /// Returns the status once a release has reached all healthy devices. Fails if it halts or takes too long.
+    async fn finished(&self, generation: i64, began: Instant) -> anyhow::Result<Option<Status>> {
+        let set = self.client.get(SET).await?;
+        let status = Status::of(&set).unwrap_or_default();
+        ensure!(
+            status.phase != Phase::Halted && began.elapsed() < TIMEOUT,
+            "{}: {}",
+            status.phase.as_str(),
+            status.message
+        );
+        let is_seen = set["status"]["observedGeneration"] == generation;
+        Ok((is_seen && status.phase == Phase::Complete && status.updated >= self.healthy()).then_some(status))
     }
 
     async fn until(&self, what: &str, is_done: impl AsyncFn() -> anyhow::Result<bool>) -> anyhow::Result<()> {

@@ -1,7 +1,7 @@
 //! Reads the view of a fleet and changes its rollouts, for `dhow fleet` and the dashboard.
 
 use dhow_client::{Client, ClientError, PatchType, escape, resource_path};
-use dhow_fleet::waves::{self, Operation, OperationError, Status};
+use dhow_fleet::waves::{self, Operation, OperationError};
 use serde_json::{Value as Tree, json};
 use std::time::Duration;
 
@@ -19,8 +19,6 @@ pub enum OperateError {
     Api(#[from] ClientError),
     #[error(transparent)]
     Refused(#[from] OperationError),
-    #[error("the rollout has changed to revision `{0}`; review it and try again")]
-    Superseded(String),
 }
 
 /// Applies an operation, and returns the stored object.
@@ -62,13 +60,10 @@ async fn attempt(
         None => format!("{}/{}", waves::PATH, escape(name)),
     };
     let object = client.get(&path).await?;
-    let changed =
-        waves::operate(operation, &object, history["items"].as_array().map(Vec::as_slice).unwrap_or_default())?;
-    let current = Status::of(&object).unwrap_or_default().record.revision;
-    // A pause is safe for any revision.
-    if operation != Operation::Pause && *revision.get_or_insert_with(|| current.clone()) != current {
-        return Err(OperateError::Superseded(current));
-    }
+    let subject = revision.clone().unwrap_or_else(|| waves::subject(operation, &object));
+    let revisions = history["items"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let changed = waves::operate_on(&subject, operation, &object, revisions)?;
+    *revision = Some(subject);
     let stored = client.update(&path, &changed).await?;
     if operation == Operation::Undo && object["metadata"]["managedFields"].is_array() {
         // The undone fields go back to their managers, whose next server-side apply would otherwise conflict with ours.

@@ -99,11 +99,24 @@ pub enum Bug {
     TrustedSilence,
     /// A rollout does not see what fails on a device before its update.
     OverlookedAilment,
+    /// The settings of devices are a part of the release, as in Dhow 0.6.
+    SettingsInRelease,
+    /// A rollout forgets that the settings of a device have changed since its release.
+    BlamedRelease,
+    /// A Pod that is replaced for its settings gets the release that any new Pod would get.
+    ForgottenRelease,
 }
 
 impl Bug {
     /// The bugs for [`Scenario::Chain`](crate::Scenario::Chain).
-    pub const OF_CHAIN: [Bug; 3] = [Bug::IgnoredShutdown, Bug::TrustedSilence, Bug::OverlookedAilment];
+    pub const OF_CHAIN: [Bug; 6] = [
+        Bug::IgnoredShutdown,
+        Bug::TrustedSilence,
+        Bug::OverlookedAilment,
+        Bug::SettingsInRelease,
+        Bug::BlamedRelease,
+        Bug::ForgottenRelease,
+    ];
 
     /// The bugs for [`Scenario::Updates`](crate::Scenario::Updates).
     pub const OF_UPDATES: [Bug; 14] = [

@@ -1,8 +1,10 @@
 //! Simulates one release, of agents or of a DaemonSet, in a chain of shops that close at night. No administrator acts.
 //!
-//! The waves are production code. The devices, and what the controllers read from their Pods, are modeled.
+//! The waves are production code. The devices, and what the controllers read from their Pods, are modeled. `edits` then
+//! simulates another chain, whose administrator is busy.
 
 mod device;
+mod edits;
 
 use crate::{Bug, Report, Violation};
 use device::{DAY_MS, Defect, Device, Night, Release, Seen};
@@ -38,6 +40,12 @@ struct Chain {
 
 /// Runs one seed.
 pub(crate) fn run(seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Violation> {
+    let report = run_unattended(seed, bug, keep_trace)?;
+    edits::run(Rng::new(!seed), bug, keep_trace, report)
+}
+
+/// Runs the part of a seed that has no administrator. It is much cheaper than the other.
+pub fn run_unattended(seed: u64, bug: Bug, keep_trace: bool) -> Result<Report, Violation> {
     let mut chain = Chain::draw(&mut Rng::new(seed), bug, keep_trace);
     let result = chain.run();
     let Chain { report, now, .. } = chain;

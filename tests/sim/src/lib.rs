@@ -41,6 +41,8 @@
 //! close at night or have windows. Devices stay broken, have a full disk, are dead, or are shut down for good. A bad
 //! release crashes, is never ready, fails its work or loses contact, on all devices or some. Checked: every good release
 //! finishes and never halts; no device starts after one got worse; a defect of all devices stays in the first wave.
+//! Each seed then runs a DaemonSet whose administrator edits settings, holds Sites, replaces devices and restores the
+//! store during rollouts. Checked: the invariants of `docs/internals/waves.md`.
 //!
 //! [`Bug`]s can be planted in the driver to prove that the checks detect them.
 //!
@@ -85,5 +87,6 @@ mod watchers;
 mod world;
 
 pub use bug::Bug;
+pub use chain::run_unattended;
 pub use updates::late_failure::{LateFailure, late_failure};
 pub use world::{Report, Scenario, Violation, World};

@@ -1,6 +1,6 @@
 //! Runs the simulated control plane with agents, and the simulation of their updates.
 
-use dhow_sim_tests::{Bug, Report, Scenario, World};
+use dhow_sim_tests::{Bug, Report, Scenario, World, run_unattended};
 
 const SEEDS: u64 = 24;
 
@@ -88,12 +88,14 @@ fn each_planted_bug_of_updates_is_detected_by_its_check() {
 }
 
 const CHAIN_SEEDS: u64 = 300;
+/// The seeds that also run with edits.
+const EDITED_SEEDS: u64 = 40;
 
 #[test]
 fn good_releases_finish_unattended_and_bad_ones_are_contained() {
     let mut sum = Report::default();
     for seed in 0..CHAIN_SEEDS {
-        sum.add(&World::try_seed(Scenario::Chain, seed, Bug::Sound, false).unwrap_or_else(|violation| {
+        sum.add(&run_unattended(seed, Bug::Sound, false).unwrap_or_else(|violation| {
             panic!("seed {seed}, {violation}\nreplay: cargo run -p dhow-sim-tests -- --scenario chain --replay {seed}")
         }));
     }
@@ -103,8 +105,18 @@ fn good_releases_finish_unattended_and_bad_ones_are_contained() {
 }
 
 #[test]
+fn releases_and_settings_keep_their_invariants() {
+    for seed in 0..EDITED_SEEDS {
+        if let Err(violation) = World::try_seed(Scenario::Chain, seed, Bug::Sound, false) {
+            panic!("seed {seed}, {violation}\nreplay: cargo run -p dhow-sim-tests -- --scenario chain --replay {seed}");
+        }
+    }
+}
+
+#[test]
 fn each_planted_bug_of_a_chain_is_detected_by_its_check() {
-    let symptoms: [&str; Bug::OF_CHAIN.len()] = ["does not finish", "got worse", "the good release halts"];
+    let symptoms: [&str; Bug::OF_CHAIN.len()] =
+        ["does not finish", "got worse", "the good release halts", "Lasting release", "Own faults", "No way back"];
     for (bug, symptom) in Bug::OF_CHAIN.into_iter().zip(symptoms) {
         let shows =
             |seed| World::try_seed(Scenario::Chain, seed, bug, false).is_err_and(|it| it.what.contains(symptom));

@@ -1,7 +1,10 @@
 //! The configuration of a DaemonSet's revisions: the version of each ConfigMap and Secret that their Pods get.
 //!
-//! A change of the template or of any such object is a new revision. So a bad value stays in the first wave, in
-//! whatever order and at whatever pace a tool writes the objects.
+//! A change of the template or of an object that all nodes share is a new revision, also called a release. So a bad
+//! value stays in the first wave, in whatever order and at whatever pace a tool writes the objects. `edits` follows the
+//! objects of single nodes and Sites.
+
+mod edits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +12,8 @@ use std::sync::Arc;
 use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 
-use super::{Phase, Record, Status};
+use super::{Phase, Record, Requests, Status};
+pub use edits::{Change, Edit, Edits};
 
 /// The annotation of a revision's copy that names its original.
 pub const COPY_OF: &str = "dhow.dev/copy-of";
@@ -33,7 +37,9 @@ pub struct Ledger {
     pub revisions: BTreeMap<String, Arc<Pins>>,
     /// The versions that a return to an earlier revision has left. An original that still has one is no change.
     pub undone: Pins,
-    /// The last `N` in a name.
+    /// The changes of devices' settings that are not over, by their numbers.
+    pub changes: BTreeMap<u64, Change>,
+    /// The last `N` in a name, or the last number of a change.
     count: u64,
 }
 
@@ -42,8 +48,8 @@ pub struct Ledger {
 pub struct Choice {
     /// The Pod gets the first that exists. All but the last belong to a node or a Site.
     pub objects: Vec<String>,
-    /// The Site of that node, if the Pod can get an object of its own.
-    pub site: Option<String>,
+    /// The Pod's node, if the Pod can get an object of its own, and the node has or is to have a Pod.
+    pub node: Option<String>,
     pub is_optional: bool,
 }
 
@@ -72,6 +78,24 @@ pub struct Input<'a> {
     pub in_use: &'a BTreeSet<&'a str>,
     /// These, and the revisions to which an undo can return.
     pub kept: &'a BTreeSet<&'a str>,
+    pub requests: &'a Requests,
+    /// The nodes that take settings only together with a new revision.
+    pub withheld: &'a BTreeSet<&'a str>,
+}
+
+impl<'a> Input<'a> {
+    /// Returns the choices of the wanted template.
+    fn choices(&self) -> &'a [Choice] {
+        self.choices.get(self.template).map_or(&[], Vec::as_slice)
+    }
+}
+
+/// The result of [`Ledger::plan`], with the values for [`Status::pending`] and [`Status::pending_edits`].
+#[derive(Clone, Debug)]
+pub struct Next {
+    pub ledger: Ledger,
+    pub pending: Option<Pending>,
+    pub pending_edits: Option<Pending>,
 }
 
 /// Changes that are not a revision yet.
@@ -81,7 +105,23 @@ pub struct Pending {
     pub object: String,
     /// A checksum of all changes.
     mark: u32,
+    /// The time of the first of them.
+    #[serde(default)]
+    since: Time,
     pub until: Time,
+}
+
+impl Pending {
+    /// Returns `None` if nothing has changed.
+    fn of(now: Time, changes: &Pins, known: Option<&Self>) -> Option<Self> {
+        let object = changes.keys().next()?.clone();
+        let bytes = changes.iter().flat_map(|(object, version)| object.bytes().chain(version.bytes()));
+        let mark = bytes.fold(0_u32, |mark, byte| mark.wrapping_mul(31).wrapping_add(byte.into()));
+        let since = known.map_or(now, |known| known.since.min(now));
+        let until =
+            known.filter(|known| known.mark == mark).map_or(now + SETTLE_MS, |it| it.until.min(now + SETTLE_MS));
+        Some(Self { object, mark, since, until })
+    }
 }
 
 /// The stored form. Each object has a version for each revision, separated by commas: nothing for the same as before,
@@ -94,6 +134,8 @@ struct Stored {
     revisions: Vec<String>,
     objects: BTreeMap<String, String>,
     undone: Pins,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    changes: BTreeMap<u64, Change>,
 }
 
 /// Returns the hash of a revision's template.
@@ -103,27 +145,58 @@ pub fn template_of(revision: &str) -> &str {
 
 impl Ledger {
     /// Returns the next ledger, which the caller stores before any Pod follows it.
-    pub fn plan(&self, now: Time, input: &Input<'_>) -> (Self, Option<Pending>) {
+    pub fn plan(&self, now: Time, input: &Input<'_>) -> Next {
         let (mut next, record) = (self.clone(), &input.status.record);
         next.revisions.retain(|name, _| *name == self.wanted || input.kept.contains(name.as_str()));
         input.in_use.iter().copied().chain([self.wanted.as_str()]).for_each(|name| next.bind(name, input));
+        let pending_edits = input.status.pending_edits.clone();
         if next != *self {
             // The versions of the originals depend on the ledger.
-            return (next, input.status.pending.clone());
+            return Next { ledger: next, pending: input.status.pending.clone(), pending_edits };
         }
+        let mut pending = None;
         let target = record.undo_target().filter(|it| input.is_undone && template_of(it) == input.template);
         if let Some((name, pins)) = target.and_then(|name| Some((name, Pins::clone(next.revisions.get(name)?)))) {
             if name != next.wanted {
-                next.undone.extend(next.changes(input));
+                next.undone.extend(next.differences(input, Choice::shared));
                 next.return_to(name, pins, record);
             }
         } else if template_of(&next.wanted) != input.template {
             next.change_template(input);
-        } else if !next.merge(input) {
-            let pending = next.follow_originals(now, input);
-            return (next, pending);
+        } else {
+            pending = next.follow_originals(now, input);
         }
-        (next, None)
+        if next.wanted != self.wanted {
+            next.drop_overruled_edits(self);
+            return Next { ledger: next, pending, pending_edits };
+        }
+        // Edits wait a little for a revision that may take them along.
+        let pending_edits = next.follow_edits(now, input, pending.is_none());
+        Next { ledger: next, pending, pending_edits }
+    }
+
+    /// Returns each version that must have a copy, and whether a new Pod can get it.
+    pub fn versions<'a>(&'a self, status: &'a Status, in_use: &BTreeSet<&str>) -> BTreeMap<(&'a str, &'a str), bool> {
+        let mut versions = BTreeMap::new();
+        let mut add = |object: &'a String, version: &'a String, is_used: bool| {
+            if !version.is_empty() {
+                *versions.entry((object.as_str(), version.as_str())).or_default() |= is_used;
+            }
+        };
+        for (name, pins) in &self.revisions {
+            let is_used = *name == self.wanted || in_use.contains(name.as_str());
+            pins.iter().for_each(|(object, version)| add(object, version, is_used));
+        }
+        self.undone.iter().for_each(|(object, version)| add(object, version, false));
+        for (object, edit) in self.changes.values().flat_map(|change| &change.edits) {
+            add(object, &edit.from, false);
+            add(object, &edit.to, true);
+        }
+        for device in status.devices.values() {
+            let offered = device.offer.iter().flat_map(|offer| &offer.edits);
+            device.edits.iter().chain(offered).for_each(|(object, edit)| add(object, &edit.to, false));
+        }
+        versions
     }
 
     /// Gives a revision the objects that no running Pod can miss: those of new nodes, and those that Pods wait for.
@@ -153,8 +226,8 @@ impl Ledger {
         }
     }
 
-    /// A new template gets the originals. One that has been completed before gets its own configuration back, with the
-    /// changes that were made since without a template.
+    /// A new template gets the shared originals, and each device keeps its settings. One that has been completed before
+    /// gets its own configuration back, with the changes that were made since without a template.
     fn change_template(&mut self, input: &Input<'_>) {
         let record = &input.status.record;
         let completed = |template: &str| {
@@ -175,9 +248,17 @@ impl Ledger {
             let name = self.name_for(input.template, &pins, record);
             return self.return_to(&name, pins, record);
         }
-        let objects = input.choices.get(input.template).into_iter().flatten().flat_map(|choice| &choice.objects);
-        let pins = objects.map(|object| (object.clone(), version_of(input, object).to_owned())).collect();
         self.undone.clear();
+        let known = [Some(self.wanted.as_str()), record.stable()].map(|name| self.revisions.get(name?));
+        let mut pins = Pins::new();
+        for choice in input.choices() {
+            for object in &choice.objects {
+                let kept =
+                    known.iter().flatten().find_map(|pins| pins.get(object)).filter(|_| choice.own().contains(object));
+                pins.insert(object.clone(), kept.map_or_else(|| version_of(input, object), String::as_str).to_owned());
+            }
+        }
+        pins.extend(self.carried(input));
         self.begin(input.template, pins, record);
     }
 
@@ -189,73 +270,42 @@ impl Ledger {
         }
         for (object, version) in self.revisions.get(&self.wanted).into_iter().flat_map(|it| &**it) {
             if pins.get(object).is_some_and(|earlier| earlier != version) {
-                self.undone.entry(object.clone()).or_insert_with(|| version.clone());
+                let version = self.latest(object).unwrap_or(version).clone();
+                self.undone.entry(object.clone()).or_insert(version);
             }
         }
         self.revisions.insert(name.to_owned(), Arc::new(pins));
         name.clone_into(&mut self.wanted);
     }
 
-    /// A completed change for one Site is no release. It becomes a part of the earlier revisions, so that an undo still
-    /// means the last release, and does not bring an old password back.
-    fn merge(&mut self, input: &Input<'_>) -> bool {
-        let record = &input.status.record;
-        let [.., before, last] = &record.completed[..] else { return false };
-        let is_due = *last == self.wanted && record.is_stable() && !record.undoing;
-        let both = self.revisions.get(before).cloned().zip(self.revisions.get(last).cloned());
-        let Some((old, new)) = both.filter(|_| is_due && template_of(before) == input.template) else { return false };
-        let differs = |object: &&String| old.get(*object).is_some_and(|version| new.get(*object) != Some(version));
-        let mut sites = BTreeSet::new();
-        for Choice { objects, site, .. } in input.choices.get(input.template).into_iter().flatten() {
-            let owner = |object: &String| site.as_ref().filter(|_| objects.last() != Some(object));
-            sites.extend(objects.iter().filter(differs).map(owner));
-        }
-        if sites.len() > 1 || sites.iter().any(|site| site.is_none_or(|site| record.held.contains_key(site))) {
-            return false;
-        }
-        for (object, version) in new.iter().filter(|(object, _)| differs(object)) {
-            for pins in self.revisions.values_mut().filter(|pins| pins.get(object) == old.get(object)) {
-                Arc::make_mut(pins).insert(object.clone(), version.clone());
-            }
-        }
-        self.revisions.remove(last);
-        self.revisions.insert(before.clone(), new);
-        self.wanted.clone_from(before);
-        true
-    }
-
     fn follow_originals(&mut self, now: Time, input: &Input<'_>) -> Option<Pending> {
         let mut pins = Arc::clone(self.revisions.get(&self.wanted)?);
-        self.undone.retain(|object, undone| {
-            version_of(input, object) == undone && pins.get(object).is_some_and(|version| version != undone)
-        });
-        let changes = self.changes(input);
-        let bytes = changes.iter().flat_map(|(object, version)| object.bytes().chain(version.bytes()));
-        let mark = bytes.fold(0_u32, |mark, byte| mark.wrapping_mul(31).wrapping_add(byte.into()));
-        let known = input.status.pending.as_ref().filter(|known| known.mark == mark);
-        let until = known.map_or(now + SETTLE_MS, |known| known.until.min(now + SETTLE_MS));
-        let object = changes.keys().next()?.clone();
+        let mut undone = std::mem::take(&mut self.undone);
+        undone.retain(|object, it| version_of(input, object) == it && self.latest(object).is_some_and(|now| now != it));
+        self.undone = undone;
+        let changes = self.differences(input, Choice::shared);
+        let pending = Pending::of(now, &changes, input.status.pending.as_ref())?;
         // A new revision would end an undo that is under way.
-        if now < until || input.status.phase == Phase::Undoing {
-            return Some(Pending { object, mark, until });
+        if now < pending.until || input.status.phase == Phase::Undoing {
+            return Some(pending);
         }
-        Arc::make_mut(&mut pins).extend(changes);
+        let carried = self.carried(input).into_iter().filter(|(object, _)| !self.undone.contains_key(object));
+        Arc::make_mut(&mut pins).extend(changes.into_iter().chain(carried));
         self.begin(input.template, Arc::unwrap_or_clone(pins), &input.status.record);
         None
     }
 
-    /// Returns the originals that differ from the wanted revision. Pods keep the last object that they can get.
-    fn changes(&self, input: &Input<'_>) -> Pins {
-        let (pins, choices) = (self.revisions.get(&self.wanted), input.choices.get(template_of(&self.wanted)));
-        let choices = choices.into_iter().flatten();
+    /// Returns the originals that have changed, among one `part` of each choice. Pods keep the last object that they
+    /// can get.
+    fn differences(&self, input: &Input<'_>, part: fn(&Choice) -> &[String]) -> Pins {
+        let choices = input.choices.get(template_of(&self.wanted)).map_or(input.choices(), Vec::as_slice).iter();
         let deleted =
             choices.clone().filter(|it| !it.objects.iter().any(|object| input.originals.contains_key(object)));
         let deleted: BTreeSet<&String> = deleted.flat_map(|it| &it.objects).collect();
-        let objects = choices.flat_map(|it| &it.objects).filter(|object| !deleted.contains(object));
+        let objects = choices.flat_map(part).filter(|object| !deleted.contains(object));
         let versions = objects.map(|object| (object, version_of(input, object)));
         let changed = versions.filter(|(object, version)| {
-            let is_pinned = |pins: &Pins| pins.get(*object).is_some_and(|known| known == version);
-            !pins.is_some_and(|it| is_pinned(it)) && !is_pinned(&self.undone)
+            [self.latest(object), self.undone.get(*object)].into_iter().flatten().all(|known| known != version)
         });
         changed.map(|(object, version)| (object.clone(), version.to_owned())).collect()
     }
@@ -280,7 +330,7 @@ impl Ledger {
 
     /// Reads what [`Self::to_json`] wrote.
     pub fn from_json(json: &str) -> Option<Self> {
-        let Stored { format, wanted, count, revisions, objects, undone } = serde_json::from_str(json).ok()?;
+        let Stored { format, wanted, count, revisions, objects, undone, changes } = serde_json::from_str(json).ok()?;
         let bytes: usize = objects.iter().map(|(object, versions)| object.len() + versions.len() + 100).sum();
         (format == FORMAT && bytes.saturating_mul(revisions.len()) <= BYTES_MAX).then_some(())?;
         let mut all = vec![Pins::new(); revisions.len()];
@@ -292,7 +342,7 @@ impl Ledger {
             }
         }
         let revisions = revisions.into_iter().zip(all.into_iter().map(Arc::new)).collect();
-        Some(Self { wanted, revisions, undone, count })
+        Some(Self { wanted, revisions, undone, changes, count })
     }
 
     pub fn to_json(&self) -> String {
@@ -312,6 +362,7 @@ impl Ledger {
             revisions: self.revisions.keys().cloned().collect(),
             objects: names.into_iter().map(row).collect(),
             undone: self.undone.clone(),
+            changes: self.changes.clone(),
         };
         serde_json::json!(stored).to_string()
     }

@@ -8,7 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dhow_types::Time;
 
-use super::record::LIMITS;
+use super::pods::READINESS;
+use super::record::{LIMITS, UNTIMED};
 use super::{Controls, Phase, Record, Settings, Status, Window};
 use crate::wire::printable;
 
@@ -19,8 +20,6 @@ const CAUSE_BYTES_MAX: usize = 256;
 const SILENT_MAX: usize = 20;
 /// Beyond this many excuses, a workload that failed before its node's update counts against the revision.
 const EXCUSES_MAX: usize = 2000;
-/// In [`Record::started`], for a node that may start but has not. In [`Record::watched`], for one that is not running.
-const UNTIMED: Time = Time::from_ms(0);
 
 /// The input of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -57,6 +56,17 @@ pub struct Member<'a> {
     pub limits: &'a [Limit],
 }
 
+impl Member<'_> {
+    /// Returns its entry in [`Record::waves`].
+    pub(super) fn wave_name(&self) -> String {
+        self.site.map_or_else(|| format!("node/{}", self.name), str::to_owned)
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        matches!(self.progress, Progress::Outdated | Progress::Preparing)
+    }
+}
+
 /// What a node's Pods show about the last shutdown of its agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Activity {
@@ -66,6 +76,8 @@ pub enum Activity {
     Recovering,
     /// The agent has stopped them in order, and they are not back yet.
     Stopped,
+    /// It is outdated, but on trial in another rollout of the same DaemonSet.
+    Engaged,
 }
 
 /// Something that a node's update takes away from for a while, such as a disruption budget.
@@ -147,7 +159,7 @@ impl Node<'_> {
     }
 
     fn is_outdated(&self) -> bool {
-        matches!(self.member.progress, Progress::Outdated | Progress::Preparing)
+        self.member.is_outdated()
     }
 
     fn excuse(&self, what: &str) -> String {
@@ -286,7 +298,9 @@ impl Round<'_> {
             let since = known.filter(|since| *since != UNTIMED).map_or(self.now, |since| self.now.min(since));
             self.record.started.insert((*name).to_owned(), since);
             let timeout_ms = self.rollout.settings.timeout_ms;
-            if self.has_come(since + timeout_ms) {
+            // The caller skips a node whose new Pod is as unready as the old one. That may take longer than the timeout.
+            let is_excused = *progress == Progress::Starting && self.record.had(name, READINESS);
+            if self.has_come(since + timeout_ms) && !is_excused {
                 self.fail(node, &format!("it did not {step} within {}s", timeout_ms / 1000));
             }
         }

@@ -4,8 +4,10 @@ use dhow_api::{Tree, meta};
 use dhow_types::Time;
 use serde_json::json;
 
+use super::changes::resumption;
 use super::config::template_of;
-use super::{APPROVED, PAUSED, Phase, RECORD_CONDITION, RESTORED, RESUMED, Status, UNDONE};
+use super::settings::{SETTINGS_APPROVED, SETTINGS_RESUMED, SETTINGS_UNDONE};
+use super::{APPROVED, PAUSED, Phase, RECORD_CONDITION, RESTORED, RESUMED, Record, Status, UNDONE};
 
 /// An administrator's intervention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +30,8 @@ pub enum OperationError {
     Outdated,
     #[error("the rollout is not paused, halted or blocked, but {}", .0.as_str())]
     NotStopped(Phase),
+    #[error("the rollout has changed to revision `{0}`; review it and try again")]
+    Superseded(String),
     #[error("an undo cannot be paused")]
     Undoing,
     #[error("no earlier revision is known to work; set the wanted version or template instead")]
@@ -40,12 +44,32 @@ pub enum OperationError {
 ///
 /// `revisions` are the ControllerRevisions of the namespace. Only the undo of a DaemonSet needs them.
 pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Result<Tree, OperationError> {
+    operate_on(&subject(operation, object), operation, object, revisions)
+}
+
+/// Like [`operate`], but only for a [`subject`] that the administrator has seen.
+pub fn operate_on(
+    subject: &str,
+    operation: Operation,
+    object: &Tree,
+    revisions: &[Tree],
+) -> Result<Tree, OperationError> {
     let is_daemon_set = meta::at(object, "spec.template").is_some();
     let missing = if is_daemon_set { OperationError::NoWaves } else { OperationError::Outdated };
     let status = Status::of(object).ok_or(missing)?;
     let (phase, record) = (status.phase, &status.record);
     let is_current = meta::int(object, "status.observedGeneration").unwrap_or(0) >= meta::generation(object);
     let mut changed = object.clone();
+    let mut changes = status.changes.clone();
+    changes.retain(|_, change| subject.split(", ").any(|name| name == change.record.revision));
+    // A pause is safe for any revision.
+    if changes.is_empty() && subject != record.revision && operation != Operation::Pause {
+        return Err(OperationError::Superseded(record.revision.clone()));
+    }
+    let list = |entry: fn(u64, &Record) -> String| {
+        changes.iter().map(|(number, change)| entry(*number, &change.record)).collect::<Vec<String>>().join(",")
+    };
+    let numbers = list(|number, _| number.to_string());
     match operation {
         Operation::Pause if phase == Phase::Undoing => return Err(OperationError::Undoing),
         Operation::Pause => meta::set_annotation(&mut changed, PAUSED, "true"),
@@ -53,6 +77,11 @@ pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Resul
             remove(&mut changed, &[PAUSED, RESTORED])
         }
         _ if !is_current => return Err(OperationError::Outdated),
+        Operation::Resume if !changes.is_empty() => {
+            meta::set_annotation(&mut changed, SETTINGS_RESUMED, &list(resumption))
+        }
+        Operation::Approve if !changes.is_empty() => meta::set_annotation(&mut changed, SETTINGS_APPROVED, &numbers),
+        Operation::Undo if !changes.is_empty() => meta::set_annotation(&mut changed, SETTINGS_UNDONE, &numbers),
         Operation::Resume if status.can_resume() => {
             meta::set_annotation(&mut changed, RESUMED, &record.attempt.to_string());
         }
@@ -77,6 +106,27 @@ pub fn operate(operation: Operation, object: &Tree, revisions: &[Tree]) -> Resul
     Ok(changed)
 }
 
+/// Returns what an operation applies to: the wanted revision, or else changes of devices' settings, such as `change 3,
+/// change 4`. It never applies to both, and the release comes first.
+pub fn subject(operation: Operation, object: &Tree) -> String {
+    let status = Status::of(object).unwrap_or_default();
+    let record = &status.record;
+    let is_paused = meta::annotation(object, PAUSED) == Some("true");
+    let has_stopped = |change: &Status| change.phase == Phase::Halted || change.phase == Phase::Blocked;
+    let applies = |change: &Status| match operation {
+        Operation::Pause => false,
+        Operation::Resume => has_stopped(change) && !is_paused && !status.can_resume(),
+        Operation::Approve => change.phase == Phase::AwaitingApproval && status.phase != Phase::AwaitingApproval,
+        Operation::Undo => {
+            let is_finished = record.is_stable() && record.preferred.is_empty() && status.phase != Phase::Halted;
+            is_finished && (has_stopped(change) || change.phase == Phase::AwaitingApproval)
+        }
+    };
+    let changes = status.changes.values().filter(|change| !change.objects.is_empty() && applies(change));
+    let names: Vec<&str> = changes.map(|change| change.record.revision.as_str()).collect();
+    if names.is_empty() { record.revision.clone() } else { names.join(", ") }
+}
+
 /// Returns whether a change ends the rollout that an AgentUpdate or a DaemonSet has the approval for. An approval that
 /// comes with the change, or was given in advance for another revision, is meant for the next rollout.
 pub fn is_approval_spent(old: &Tree, new: &Tree) -> bool {
@@ -99,7 +149,7 @@ pub fn restored(object: &Tree, now: Time) -> Option<Tree> {
     } else {
         let mut status = status.filter(|status| status.phase != Phase::Complete)?;
         // Nodes outside the waves need a stable template.
-        status.record = super::Record { completed: status.record.completed.clone(), ..status.record.restored(now) };
+        status.record = Record { completed: status.record.completed.clone(), ..status.record.restored(now) };
         let conditions = meta::at_mut(&mut changed, "status.conditions")?.as_array_mut()?;
         conditions.iter_mut().find(|it| it["type"] == RECORD_CONDITION)?["message"] = json!(status).to_string().into();
     }

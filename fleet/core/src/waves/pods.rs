@@ -18,8 +18,10 @@ pub enum Health {
     Down,
 }
 
+/// The ailment of a node whose Pod crashes or is not ready.
+pub(super) const READINESS: &str = "readiness";
 /// The names of the faults in a record.
-const FAULTS: [(Health, &str); 2] = [(Health::Failing, "work"), (Health::Down, "readiness")];
+const FAULTS: [(Health, &str); 2] = [(Health::Failing, "work"), (Health::Down, READINESS)];
 
 /// A state of a ready Pod that holds a rollout back, unless the Pod before it had the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,20 +59,21 @@ pub fn compare(stored: &Record, node: &str, activity: Activity, health: Health, 
 }
 
 /// Limits a rollout to the nodes whose configuration it changes. The `unaffected` ones are no evidence for it.
-pub fn narrow(members: &mut [Member<'_>], settings: &mut Settings, unaffected: &BTreeSet<&str>) {
-    if unaffected.is_empty() {
-        return;
-    }
-    let affected = members.iter().filter(|member| !unaffected.contains(member.name));
-    let affected = affected.filter(|member| !matches!(member.progress, Progress::Exempt | Progress::Skipped(_)));
-    let sites: BTreeSet<String> =
-        affected.map(|member| member.site.map_or_else(|| format!("node/{}", member.name), str::to_owned)).collect();
-    settings.first_sites.retain(|site| sites.contains(site));
-    settings.approval &= sites.len() > 1;
+pub(super) fn narrow(members: &mut [Member<'_>], settings: &mut Settings, unaffected: &BTreeSet<&str>) {
+    let site_count = confine(members.iter().filter(|member| !unaffected.contains(member.name)), settings);
     for member in members.iter_mut().filter(|it| unaffected.contains(it.name) && it.progress != Progress::Exempt) {
         // If no node can get the change, there is nothing to wait for.
-        member.progress = if sites.is_empty() { Progress::Updated } else { Progress::Exempt };
+        member.progress = if site_count == 0 { Progress::Updated } else { Progress::Exempt };
     }
+}
+
+/// Adapts the settings to the Sites of some members, and counts those. A single Site needs no approval.
+pub(super) fn confine<'a>(members: impl Iterator<Item = &'a Member<'a>>, settings: &mut Settings) -> usize {
+    let affected = members.filter(|member| !matches!(member.progress, Progress::Exempt | Progress::Skipped(_)));
+    let sites: BTreeSet<String> = affected.map(Member::wave_name).collect();
+    settings.first_sites.retain(|site| sites.contains(site));
+    settings.approval &= sites.len() > 1;
+    sites.len()
 }
 
 /// Returns the health that a node's Pod had when its update began.

@@ -13,6 +13,8 @@ pub(super) const FORMAT: u32 = 1;
 const COMPLETED_MAX: usize = 10;
 /// The excuse of a node that may exceed its limits.
 pub(super) const LIMITS: &str = "limits";
+/// In [`Record::started`], for a node that may start but has not. In [`Record::watched`], for one that is not running.
+pub(super) const UNTIMED: Time = Time::from_ms(0);
 
 /// The state of a rollout that cannot be derived from its nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,6 +96,31 @@ impl Record {
     /// Returns whether a node had an ailment when its last update began.
     pub(super) fn had(&self, node: &str, ailment: &str) -> bool {
         !self.accepted.is_empty() && self.accepted.contains(&format!("{node}/{ailment}"))
+    }
+
+    /// Returns whether a node had any ailment when its last update began.
+    pub(super) fn has_excuse(&self, node: &str) -> bool {
+        self.accepted.iter().any(|excuse| ailing_node(excuse) == Some(node))
+    }
+
+    /// Returns whether a node has failed, also if an administrator has accepted that.
+    pub(super) fn has_failed(&self, node: &str) -> bool {
+        self.failures.contains_key(node) || self.accepted.contains(node)
+    }
+
+    /// Returns whether the timeout of a node runs.
+    pub(super) fn is_timed(&self, node: &str) -> bool {
+        self.started.get(node).is_some_and(|since| *since != UNTIMED)
+    }
+
+    /// Returns the start of a node's pause, while that runs.
+    pub(super) fn watched_since(&self, node: &str) -> Option<Time> {
+        self.watched.get(node).copied().filter(|since| *since != UNTIMED)
+    }
+
+    /// Returns whether a node's pause is interrupted.
+    pub(super) fn is_unwatched(&self, node: &str) -> bool {
+        self.watched.get(node) == Some(&UNTIMED) && !self.has_failed(node)
     }
 
     /// Returns whether an undo applies to a node, which then ignores waves, windows and pauses.

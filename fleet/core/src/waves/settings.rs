@@ -1,5 +1,6 @@
 //! The settings and controls of a rollout. Admission and the controllers read them with the same functions.
 
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use dhow_api::field::{Fault, Faults};
@@ -15,6 +16,10 @@ pub const APPROVED: &str = "dhow.dev/rollout-approved";
 pub const RESUMED: &str = "dhow.dev/rollout-resumed";
 /// The annotation that makes a change an undo. Its value is the attempt of the rollout that is undone.
 pub const UNDONE: &str = "dhow.dev/rollout-undone";
+/// The annotations that list the changes of devices' settings that are approved, resumed and undone.
+pub(super) const SETTINGS_APPROVED: &str = "dhow.dev/settings-approved";
+pub(super) const SETTINGS_RESUMED: &str = "dhow.dev/settings-resumed";
+pub(super) const SETTINGS_UNDONE: &str = "dhow.dev/settings-undone";
 /// The annotation that gives a restore as the reason of a pause.
 pub const RESTORED: &str = "dhow.dev/rollout-restored";
 /// The annotation with the agent version that may write formats which earlier versions cannot read.
@@ -127,6 +132,27 @@ pub struct Controls {
     pub undone: Option<String>,
     pub finalized: Option<String>,
     pub is_restored: bool,
+    pub changes: Requests,
+}
+
+/// The interventions in changes of devices' settings. Each entry is the number of a change, or `NUMBER.ATTEMPT` for
+/// a resumption, so it counts once.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Requests {
+    pub approved: BTreeSet<String>,
+    pub resumed: BTreeSet<String>,
+    pub undone: BTreeSet<String>,
+}
+
+impl Requests {
+    /// Reads the annotations of a DaemonSet.
+    pub fn of(set: &Tree) -> Self {
+        let read = |key| {
+            let entries = meta::annotation(set, key).into_iter().flat_map(|text| text.split(','));
+            entries.map(|entry| entry.trim().to_owned()).collect()
+        };
+        Self { approved: read(SETTINGS_APPROVED), resumed: read(SETTINGS_RESUMED), undone: read(SETTINGS_UNDONE) }
+    }
 }
 
 impl Controls {
@@ -147,7 +173,8 @@ impl Controls {
             faults.push(annotation_fault(APPROVED, "true", why.to_owned()));
         }
         let is_restored = meta::annotation(object, RESTORED).is_some();
-        Self { paused: paused != "false", approved, resumed, undone, finalized, is_restored }
+        let changes = Requests::of(object);
+        Self { paused: paused != "false", approved, resumed, undone, finalized, is_restored, changes }
     }
 }
 

@@ -6,6 +6,7 @@ use dhow_api::{Tree, meta};
 use serde::{Deserialize, Serialize};
 
 use super::agents::NO_ROOM;
+use super::changes::Device;
 use super::config::Pending;
 use super::record::{FORMAT, Record};
 
@@ -35,6 +36,11 @@ pub enum Phase {
 }
 
 impl Phase {
+    /// Returns whether the rollout goes on by itself, in waves.
+    pub fn is_under_way(self) -> bool {
+        matches!(self, Self::Progressing | Self::Observing | Self::Waiting)
+    }
+
     /// Returns the name in the API.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -74,6 +80,18 @@ pub struct Status {
     /// Changes of a DaemonSet's configuration whose rollout is about to begin.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pending: Option<Pending>,
+    /// The same for the settings of its devices.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pending_edits: Option<Pending>,
+    /// The rollout of each [change](super::config::Change) of those settings. The other fields describe the release.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub changes: BTreeMap<u64, Status>,
+    /// In the status of a change, its first few objects.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<String>,
+    /// The nodes whose settings have changed since their last release.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub devices: BTreeMap<String, Device>,
     /// The nodes on which a DaemonSet's Pod has failed, until a Pod works there again. It outlasts the Pod itself.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub failing: BTreeSet<String>,
@@ -81,6 +99,14 @@ pub struct Status {
 }
 
 impl Status {
+    /// Returns the revisions that new Pods can get, besides the wanted one.
+    pub fn releases_in_use(&self) -> impl Iterator<Item = &str> {
+        let turns = self.devices.values().flat_map(|device| {
+            device.offer.iter().chain(device.last.iter().filter(|last| self.changes.contains_key(&last.change)))
+        });
+        self.record.held.values().chain(turns.map(|turn| &turn.release)).map(String::as_str).chain(self.record.stable())
+    }
+
     /// Returns whether a resumption has something to accept or to try again.
     pub fn can_resume(&self) -> bool {
         self.failed > 0

@@ -1,24 +1,24 @@
-//! An application that is released in waves beside the agents. Its Pods read a shared ConfigMap and one of their own
-//! when they start. A tool writes these and the template in any order, at any pace, and may fail in between.
+//! An application that is released in waves beside the agents. Its Pods read two shared ConfigMaps when they
+//! start. A tool writes these and the template in any order, at any pace, and may fail in between.
 
 use super::device::Device;
 use super::{Checked, Context, Slot};
 use crate::Bug;
 use dhow_fleet::waves::config::{Choice, Input, Ledger, Original, template_of};
-use dhow_fleet::waves::{Activity, Controls, Member, Order, Progress, Rollout, Settings, Status, plan, pods};
+use dhow_fleet::waves::{Activity, Controls, Member, Order, Progress, Rollout, Settings, Status, plan};
 use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The longest times that a quick and a slow upgrade take.
 const APPLY_MS: [u64; 2] = [3_000, 60_000];
 const POD_START_MS: u64 = 400;
-const SHARED: &str = "shared";
+const OBJECTS: [&str; 2] = ["first", "second"];
 
 #[derive(Debug)]
 pub(super) enum Event {
     Reconcile,
     Template,
-    /// Gives the ConfigMap of the device with this index, or else the shared one, a content.
+    /// Gives the ConfigMap with this index a content.
     Write(usize, u64),
 }
 
@@ -49,9 +49,8 @@ pub(super) struct App {
 
 impl App {
     /// Changes the template, one ConfigMap or all, to a good or a bad content, or undoes.
-    pub(super) fn operate(&mut self, devices: usize, cx: &mut Context) {
+    pub(super) fn operate(&mut self, cx: &mut Context) {
         let (content, within_ms) = (2 * cx.events + cx.rng.below(2), APPLY_MS[usize::from(cx.rng.chance(1, 3))]);
-        let one = cx.rng.below(devices as u64 + 1) as usize;
         let objects = match cx.rng.below(4) {
             _ if self.status.record.stable().is_none() => return,
             0 => {
@@ -61,9 +60,9 @@ impl App {
                 }
                 return self.notify(cx);
             }
-            1 => one..one + 1,
-            2 => devices..devices + 1,
-            _ => 0..devices,
+            1 => 0..1,
+            2 => 1..2,
+            _ => 0..2,
         };
         objects.for_each(|index| _ = cx.within(within_ms, super::Event::App(Event::Write(index, content))));
         if cx.rng.chance(1, 2) {
@@ -79,13 +78,10 @@ impl App {
     pub(super) fn step(&mut self, event: &Event, devices: &mut [Device], cx: &mut Context) -> Checked {
         match *event {
             Event::Template => self.template = cx.events,
-            Event::Write(index, content) => {
-                _ = self.originals.insert(devices.get(index).map_or(SHARED, |it| it.name), content)
-            }
+            Event::Write(index, content) => _ = self.originals.insert(OBJECTS[index], content),
             Event::Reconcile => {
                 self.timer = None;
-                let wake =
-                    if self.keep_ledger(devices, cx.now) { Some(cx.now + 1) } else { self.roll_out(devices, cx) };
+                let wake = if self.keep_ledger(cx.now) { Some(cx.now + 1) } else { self.roll_out(devices, cx) };
                 cx.set_timer(&mut self.timer, wake, super::Event::App(Event::Reconcile));
                 return check(devices);
             }
@@ -99,16 +95,11 @@ impl App {
     }
 
     /// Returns whether the ledger has changed.
-    fn keep_ledger(&mut self, devices: &[Device], now: Time) -> bool {
+    fn keep_ledger(&mut self, now: Time) -> bool {
         self.status.record.forget(|name| !self.ledger.revisions.contains_key(name));
         let (template, record) = (self.template.to_string(), &self.status.record);
-        let choice = |objects: &[&str], site| Choice {
-            objects: objects.iter().map(|it| (*it).to_owned()).collect(),
-            site,
-            is_optional: false,
-        };
-        let own = devices.iter().map(|it| choice(&[it.name, "default"], Some(it.site.unwrap_or(it.name).to_owned())));
-        let all: Vec<Choice> = own.chain([choice(&[SHARED], None)]).collect();
+        let all =
+            OBJECTS.map(|name| Choice { objects: vec![name.to_owned()], node: None, is_optional: false }).to_vec();
         let original =
             |name: &str| (name.to_owned(), Original { version: self.original(name).to_string(), is_exempt: false });
         let input = Input {
@@ -116,29 +107,26 @@ impl App {
             status: &self.status,
             is_undone: self.controls.undone == Some(record.attempt.to_string()),
             choices: &[(&*template, all)].into(),
-            originals: &devices.iter().map(|it| it.name).chain([SHARED]).map(original).collect(),
+            originals: &OBJECTS.map(original).into(),
             in_use: &BTreeSet::new(),
             kept: &record.completed.iter().chain([&record.revision]).map(String::as_str).collect(),
+            requests: &self.controls.changes,
+            withheld: &BTreeSet::new(),
         };
-        let (next, pending) = self.ledger.plan(now, &input);
-        self.status.pending = pending;
-        std::mem::replace(&mut self.ledger, next) != self.ledger
+        let next = self.ledger.plan(now, &input);
+        self.status.pending = next.pending;
+        std::mem::replace(&mut self.ledger, next.ledger) != self.ledger
     }
 
-    fn copies(&self, revision: &str, device: &Device) -> [u64; 2] {
-        [SHARED, device.name].map(|name| self.ledger.revisions[revision][name].parse().expect("a version is a number"))
+    fn copies(&self, revision: &str) -> [u64; 2] {
+        OBJECTS.map(|name| self.ledger.revisions[revision][name].parse().expect("a version is a number"))
     }
 
     /// Returns the time of the next decision.
     fn roll_out(&mut self, devices: &mut [Device], cx: &mut Context) -> Option<Time> {
-        let (wanted, mut settings) = (self.ledger.wanted.clone(), Settings { pause_ms: 5_000, ..Settings::default() });
-        let is_present = |it: &Device| it.pod.template == self.template && it.pod.copies == self.copies(&wanted, it);
-        let mut members: Vec<Member<'_>> = devices.iter().map(|it| member(it, is_present(it), cx.now)).collect();
-        let stable = self.status.record.stable().filter(|it| *it != wanted && template_of(it) == template_of(&wanted));
-        let unaffected = devices
-            .iter()
-            .filter(|it| is_present(it) && stable.is_some_and(|name| self.copies(name, it) == it.pod.copies));
-        pods::narrow(&mut members, &mut settings, &unaffected.map(|it| it.name).collect());
+        let (wanted, settings) = (self.ledger.wanted.clone(), Settings { pause_ms: 5_000, ..Settings::default() });
+        let is_present = |it: &Device| it.pod.template == self.template && it.pod.copies == self.copies(&wanted);
+        let members: Vec<Member<'_>> = devices.iter().map(|it| member(it, is_present(it), cx.now)).collect();
         let rollout = Rollout {
             revision: &wanted,
             scope: "",
@@ -156,11 +144,11 @@ impl App {
         for (device, order) in devices.iter_mut().zip(decision.orders) {
             if order == Order::Update && !is_present(device) && device.is_connected(cx) {
                 let (uid, ready_at) = (device.pod.uid + 1, cx.now + cx.rng.below(POD_START_MS));
-                let (template, copies) = (self.template, self.copies(&wanted, device));
+                let (template, copies) = (self.template, self.copies(&wanted));
                 device.pod = Pod { uid, ready_at, template, copies, revision: wanted.clone(), read: None };
             }
             if device.pod.read.is_none_or(|(_, process)| process != device.process) {
-                let originals = [SHARED, device.name].map(|name| self.original(name));
+                let originals = OBJECTS.map(|name| self.original(name));
                 let contents = if cx.bug == Bug::SharedConfiguration { originals } else { device.pod.copies };
                 (device.pod.read, has_changed) = (Some((contents, device.process)), true);
             }
@@ -194,7 +182,7 @@ fn check(devices: &[Device]) -> Checked {
     for Device { name, site, pod, .. } in devices {
         if pod.read.is_some_and(|(contents, _)| contents != pod.copies) {
             return Err(format!("a configuration reaches {name} outside the waves"));
-        } else if pod.copies[0] % 2 == 1 {
+        } else if pod.copies.iter().any(|content| content % 2 == 1) {
             sites.entry(&pod.revision).or_default().insert(site.unwrap_or(name));
         }
     }

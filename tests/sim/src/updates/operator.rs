@@ -12,7 +12,7 @@ impl Fleet {
         }
         self.control.is_restored = false;
         if let Some(app) = &mut self.app {
-            app.operate(self.devices.len(), cx);
+            app.operate(cx);
         }
         match cx.rng.below(11) {
             0..4 => spec.version = cx.releases.0[1 + cx.rng.below(LAST as u64 - 1) as usize].version.clone(),

@@ -118,7 +118,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 async fn status(session: &Session, target: &Target<'_>, watch: bool) -> anyhow::Result<()> {
     // A watch would retry a refusal for ever.
     let object = session.client.get(&target.path()).await?;
-    let (done, text) = progress::of(&target.resource.plural, &object, &target.name)?;
+    let (done, text) = progress::Follower::default().see(&target.resource.plural, &object, &target.name)?;
     let (collection, namespace) = (target.collection(), dhow_api::meta::namespace(&object));
     let rollout = explaining(session, namespace, &object, wait(session, &collection, &target.name));
     output::line(if watch && !done { rollout.await? } else { text });
@@ -129,6 +129,7 @@ async fn status(session: &Session, target: &Target<'_>, watch: bool) -> anyhow::
 pub(crate) async fn wait(session: &Session, collection: &str, name: &str) -> anyhow::Result<String> {
     let mut watcher = session.client.watch(&format!("{collection}?fieldSelector=metadata.name%3D{}", escape(name)));
     let mut said = String::new();
+    let mut follower = progress::Follower::default();
     let plural = collection.rsplit('/').next().unwrap_or_default();
     loop {
         let object = match watcher.next().await {
@@ -138,7 +139,7 @@ pub(crate) async fn wait(session: &Session, collection: &str, name: &str) -> any
             Event::Applied(object) => object,
             Event::Deleted(_) => bail!("the {} was deleted", plural.trim_end_matches('s')),
         };
-        let (done, text) = progress::of(plural, &object, name)?;
+        let (done, text) = follower.see(plural, &object, name)?;
         if done {
             return Ok(text);
         }

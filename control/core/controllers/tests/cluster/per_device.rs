@@ -51,6 +51,17 @@ fn run(world: &mut World, events: &str) {
                 let status = Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap();
                 assert_eq!(status.phase.as_str(), value, "{events}: {status:?}");
             }
+            "changes" => {
+                let status = Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap();
+                let phases: Vec<&str> = status.changes.values().map(|change| change.phase.as_str()).collect();
+                assert_eq!(phases.join(","), value, "{events}: {status:?}");
+            }
+            "revert" => world.edit("secrets", value, |secret| secret["data"]["key"] = "AAAA".into()),
+            "runs" => {
+                let image = |node: &Tree| pod_on(world, meta::name(node))["spec"]["containers"][0]["image"].take();
+                let images: Vec<Tree> = world.list("nodes").iter().map(image).collect();
+                assert_eq!(images, value.split(',').collect::<Vec<&str>>(), "{events}");
+            }
             "manual" => world.edit(SET.0, SET.2, |set| set["spec"]["updateStrategy"] = json!({"type": "OnDelete"})),
             _ => apply(world, SET, event),
         }
@@ -127,14 +138,14 @@ fn a_revision_pins_the_objects_of_devices() {
             ("undo seconds=30 phase=Complete", "node.a1* key* node.b1+* key*"),
         ],
         &[
-            ("edit=key.node.b1 seconds=10 crash=b1 seconds=1 phase=Halted", "node.a1 key node.b1+* key"),
-            ("undo seconds=10 phase=Complete", "node.a1 key node.b1* key"),
+            ("edit=key.node.b1 seconds=10 crash=b1 seconds=1 changes=Halted", "node.a1 key node.b1+* key"),
+            ("undo seconds=10 changes=", "node.a1 key node.b1* key"),
             // Its replacement does not get what was undone.
             ("swap=b1 seconds=60 phase=Complete", "node.a1 key node.b1* key"),
         ],
         // A new object of a Site waits for the window.
         &[
-            ("window=c add=key.site.c seconds=20 phase=Waiting evict=c1", "node.a1 key node.b1 key*"),
+            ("window=c add=key.site.c seconds=20 changes=Waiting evict=c1", "node.a1 key node.b1 key*"),
             ("seconds=300 phase=Complete", "node.a1 key node.b1 site.c*"),
         ],
         // A device that joins during a rollout gets its own object, and the rollout does not begin again.
@@ -150,6 +161,101 @@ fn a_revision_pins_the_objects_of_devices() {
     for (seed, script) in (1..).zip(scripts) {
         check(&mut start(seed, set(true)), &[&[before], script].concat());
     }
+}
+
+#[test]
+fn a_release_and_the_settings_of_each_device_have_their_own_progress() {
+    let before = "add=key.node.a1 add=key.node.b1 add=key.node.c1 add=key seconds=60 phase=Complete";
+    let scripts: [&[(&str, &str)]; 9] = [
+        // An edit neither lifts a halt nor changes the release of its device.
+        &[
+            ("image=v2 seconds=10 crash=a2 seconds=40 phase=Halted", "node.a1* key* node.b1 node.c1"),
+            ("edit=key.node.a1 seconds=100 phase=Halted runs=v2,v2,v1,v1", "node.a1+* key node.b1 node.c1"),
+            ("edit=key.node.b1 seconds=100 phase=Halted changes= runs=v2,v2,v1,v1", "node.a1+ key node.b1+* node.c1"),
+        ],
+        // The evidence and the approval last.
+        &[
+            ("waves-batch-size=1 image=v2 seconds=60 phase=AwaitingApproval", "node.a1* key* node.b1 node.c1"),
+            ("edit=key.node.a1 seconds=10 crash=a1 seconds=1 phase=AwaitingApproval", "node.a1+* key node.b1 node.c1"),
+            ("approve seconds=100 phase=Complete changes=Halted", "node.a1+ key node.b1* node.c1*"),
+        ],
+        // A bad setting does not keep a release from a shop that was closed, or an edit from another device.
+        &[
+            ("night=c1 seconds=60 image=v2 seconds=60 approve seconds=60", "node.a1* key* node.b1* node.c1"),
+            ("edit=key.node.b1 seconds=60 changes= errors=b1", "node.a1 key node.b1+* node.c1"),
+            ("on=c1 seconds=60 phase=Complete runs=v2,v2,v2,v2", "node.a1 key node.b1+ node.c1*"),
+        ],
+        &[
+            ("edit=key.node.b1 seconds=10 crash=b1 edit=key.node.c1 seconds=60", "node.a1 key node.b1+* node.c1+*"),
+            ("changes=Halted revert=key.node.b1 seconds=60 changes=", "node.a1 key node.b1* node.c1+"),
+        ],
+        // The edits for offline devices get their own first wave.
+        &[
+            ("waves-approval=false off=b1 off=c1 seconds=60", "node.a1 key node.b1 node.c1"),
+            ("edit=key.node.a1 edit=key.node.b1 edit=key.node.c1 seconds=60", "node.a1+* key node.b1 node.c1"),
+            ("on=b1 on=c1 seconds=5 crash=b1 seconds=60 changes=Halted", "node.a1+ key node.b1+* node.c1"),
+            ("revert=key.node.b1 seconds=60 changes=Halted", "node.a1+ key node.b1* node.c1"),
+            ("resume seconds=60 changes=", "node.a1+ key node.b1 node.c1+*"),
+        ],
+        // A change for several Sites needs an approval, and its undo leaves the release alone.
+        &[
+            ("image=v2 seconds=60 approve seconds=60 phase=Complete", "node.a1* key* node.b1* node.c1*"),
+            ("edit=key.node.a1 edit=key.node.b1 seconds=60 changes=AwaitingApproval", "node.a1+* key node.b1 node.c1"),
+            ("undo seconds=10 changes= runs=v2,v2,v2,v2", "node.a1* key node.b1 node.c1"),
+            ("edit=key.node.c1 add=key.node.a2 seconds=60 approve seconds=60", "node.a1 node.a2* node.b1 node.c1+*"),
+        ],
+        // The nodes of a Site take their turns.
+        &[
+            ("waves-nodes-per-site=1 join=a3 add=key.site.a seconds=10", "node.a1 site.a* key* node.b1 node.c1"),
+            ("evict=a2 evict=a3", "node.a1 site.a* key* node.b1 node.c1"),
+            ("seconds=100 changes=", "node.a1 site.a site.a* node.b1 node.c1"),
+        ],
+        &[
+            ("hold=b edit=key.node.b1 seconds=60 changes=Waiting", "node.a1 key node.b1 node.c1"),
+            ("pause release=b seconds=60 changes=Paused", "node.a1 key node.b1 node.c1"),
+            ("resume seconds=60 changes=", "node.a1 key node.b1+* node.c1"),
+        ],
+        // An edit just before a release is no part of it.
+        &[
+            ("waves-approval=false edit=key.node.c1 image=v2 seconds=10", "node.a1* key* node.b1 node.c1+*"),
+            ("errors=c1 seconds=150 phase=Complete changes=Halted", "node.a1 key node.b1* node.c1+*"),
+        ],
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        let mut set = set(true);
+        if seed % 2 == 0 {
+            set["spec"]["updateStrategy"] = json!({"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
+        }
+        let mut world = start(seed, set);
+        run(&mut world, before);
+        check(&mut world, script);
+    }
+}
+
+/// The file has the objects of a cluster of Dhow 0.6, without the status of its Pods. The shared ConfigMap and those of
+/// `b1` and `c1` have changed, and the first wave has the new revision.
+#[test]
+fn a_rollout_of_0_6_goes_on_without_replacing_pods() {
+    let mut world = fleet(1);
+    let objects: Vec<Tree> = serde_json::from_str(include_str!("rollout-0.6.json")).unwrap();
+    world.create(objects[0].clone());
+    let mut set = world.get(SET.0, SET.1, SET.2).unwrap();
+    for object in &objects[1..] {
+        let text = object.to_string().replace(meta::uid(&objects[0]), meta::uid(&set));
+        world.create(serde_json::from_str(&text).unwrap());
+    }
+    set["status"] = objects[0]["status"].clone();
+    let stored = Status::of(&set).unwrap().record;
+    world.update_status(set).unwrap();
+    let mut replace = |events: &str| {
+        let count = world.made.len();
+        run(&mut world, events);
+        let record = Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap().record;
+        assert_eq!((&record.revision, record.attempt), (&stored.revision, stored.attempt));
+        world.made.len() - count
+    };
+    assert_eq!(replace("seconds=30 phase=AwaitingApproval changes="), 0);
+    assert_eq!(replace("approve seconds=30 phase=Complete changes="), 2);
 }
 
 #[test]

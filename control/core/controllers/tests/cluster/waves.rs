@@ -327,7 +327,12 @@ fn the_pause_begins_when_the_pod_listens_and_its_clients_wait() {
 
 #[test]
 fn only_a_node_that_got_worse_stops_a_daemon_set() {
-    let scripts: [Script<'_>; 6] = [
+    let scripts: [Script<'_>; 7] = [
+        // The timeout is shorter than the time that any Pod has to start.
+        &[
+            ("break=v1 evict=b1 off=c1 seconds=70 image=v2", "Observing v2 v2 v1 v1"),
+            ("break=v2 seconds=120", "Complete v2 v2 v2 v1"),
+        ],
         &[
             ("waves-approval=true image=v2 seconds=50", "AwaitingApproval v2 v2 v1 v1"),
             ("night=a1 night=a2 seconds=200", "AwaitingApproval v2 v2 v1 v1"),

@@ -1,9 +1,9 @@
-//! The rollout of an AgentUpdate, or of a DaemonSet with waves, in one form.
+//! The rollout of an AgentUpdate, of a DaemonSet with waves, or of a change of its devices' settings, in one form.
 
 use super::Node;
 use crate::snapshot::Snapshot;
 use dhow_api::{Tree, meta};
-use dhow_fleet::waves::{KIND, Operation, PAUSED, Phase, Status};
+use dhow_fleet::waves::{KIND, Operation, PAUSED, Phase, Status, subject};
 use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -39,9 +39,9 @@ pub struct Rollout {
     pub kind: String,
     #[serde(flatten)]
     pub name: RolloutName,
-    /// The agent's version, or the hash of the Pod template.
+    /// The agent's version, the hash of the Pod template, or `change NUMBER`.
     pub revision: String,
-    /// The agent's version, or the images.
+    /// The agent's version, the images, or the first few objects of a change.
     pub target: String,
     pub phase: Phase,
     pub message: String,
@@ -58,6 +58,12 @@ pub struct Rollout {
     pub operations: Vec<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub undo_to: Option<String>,
+    /// True for a change of settings. It follows the entry of its DaemonSet's release.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub settings: bool,
+    /// The names of the operations whose commands apply to this rollout, and not to another one of its DaemonSet.
+    #[serde(skip)]
+    pub(crate) commands: Vec<&'static str>,
     #[serde(skip)]
     pub(crate) is_stable: bool,
     #[serde(skip)]
@@ -68,14 +74,20 @@ pub struct Rollout {
 
 impl Rollout {
     pub(crate) fn all(cluster: &Snapshot) -> impl Iterator<Item = (&Tree, Self)> {
-        cluster.all(KIND).chain(cluster.all("DaemonSet")).filter_map(|object| Some((object, Self::of(object)?)))
+        cluster.all(KIND).chain(cluster.all("DaemonSet")).flat_map(|object| {
+            let mut release = Status::of(object).or_else(|| (meta::kind(object) == KIND).then(Status::default));
+            let changes = release.as_mut().map(|status| std::mem::take(&mut status.changes)).unwrap_or_default();
+            // Later edits have replaced a change without objects.
+            let changes = changes.into_values().filter(|it| !it.objects.is_empty() && it.phase != Phase::Complete);
+            release.into_iter().chain(changes).map(move |status| (object, Self::of(object, status)))
+        })
     }
 
-    fn of(object: &Tree) -> Option<Self> {
+    fn of(object: &Tree, mut status: Status) -> Self {
         let is_agents = meta::kind(object) == KIND;
-        let mut status = Status::of(object).or_else(|| is_agents.then(Status::default))?;
+        let settings = !status.objects.is_empty();
         let mut operations: Vec<&'static str> = Vec::new();
-        if meta::int(object, "status.observedGeneration").unwrap_or(0) < meta::generation(object) {
+        if !settings && meta::int(object, "status.observedGeneration").unwrap_or(0) < meta::generation(object) {
             // The stored status describes the previous target.
             let message = "its controller has not seen the change yet".to_owned();
             status = Status { message, nodes: status.nodes, ..Status::default() };
@@ -86,11 +98,21 @@ impl Rollout {
         let containers = meta::list(object, "spec.template.spec.containers");
         let images: Vec<&str> = containers.iter().map(|container| meta::text(container, "image")).collect();
         let namespace = (!is_agents).then(|| meta::namespace(object).to_owned());
-        let Status { phase, message, nodes, updated, offline, failed, skipped, record, warnings, .. } = status;
-        Some(Self {
+        let Status { phase, message, nodes, updated, offline, failed, skipped, record, warnings, objects, .. } = status;
+        let commands = OPERATIONS.iter().filter(|(name, operation)| {
+            operations.contains(name) && subject(*operation, object).split(", ").any(|it| it == record.revision)
+        });
+        let target = match is_agents {
+            true => meta::text(object, "spec.version").to_owned(),
+            false if settings => objects.join(", "),
+            false => images.join(", "),
+        };
+        Self {
+            commands: commands.map(|(name, _)| *name).collect(),
+            settings,
             kind: meta::kind(object).to_owned(),
             name: RolloutName { namespace, name: meta::name(object).to_owned() },
-            target: if is_agents { meta::text(object, "spec.version").to_owned() } else { images.join(", ") },
+            target,
             undo_to: record.undo_target().map(str::to_owned),
             warnings,
             is_stable: record.is_stable(),
@@ -106,7 +128,7 @@ impl Rollout {
             failed,
             skipped,
             operations,
-        })
+        }
     }
 
     /// Describes the part of a Site, if a wave has reached it or one of its nodes has failed.
@@ -117,13 +139,18 @@ impl Rollout {
             failed => format!("{failed} failed"),
         };
         let kind = if self.name.namespace.is_some() { "daemonset" } else { "agents" };
-        Some(format!("{kind}/{} ({state})", self.name.name))
+        let change = if self.settings { format!("{}: ", self.revision) } else { String::new() };
+        Some(format!("{kind}/{} ({change}{state})", self.name.name))
     }
 }
 
 fn is_useful(operation: Operation, object: &Tree, status: &Status) -> bool {
     let (phase, is_paused) = (status.phase, meta::annotation(object, PAUSED) == Some("true"));
+    let is_change = !status.objects.is_empty();
     match operation {
+        Operation::Pause if is_change => false,
+        Operation::Resume if is_change => !is_paused && matches!(phase, Phase::Halted | Phase::Blocked),
+        Operation::Undo if is_change => matches!(phase, Phase::Halted | Phase::Blocked | Phase::AwaitingApproval),
         Operation::Approve => phase == Phase::AwaitingApproval,
         Operation::Pause => !is_paused && !matches!(phase, Phase::Halted | Phase::Undoing | Phase::Complete),
         Operation::Resume => is_paused || status.can_resume(),

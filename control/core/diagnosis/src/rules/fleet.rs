@@ -1,5 +1,5 @@
 //! Rollouts in waves that have stopped, agents that cannot reach their wanted version, and devices that wait to join.
-//! Waiting for a pause, an approval or a window is not a problem.
+//! Waiting for a pause or a window is not a problem, and waiting for an approval is a note.
 
 use crate::findings::Findings;
 use crate::fleet::{Node, Rollout, State};
@@ -39,7 +39,12 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         {
             continue;
         }
-        if let Some(problem) = stopped(&rollout, meta::annotation(object, RESTORED).is_some()) {
+        let problem = match rollout.phase {
+            Phase::AwaitingApproval => Some(unapproved(&rollout)),
+            _ if rollout.settings => stopped_settings(&rollout),
+            _ => stopped(&rollout, meta::annotation(object, RESTORED).is_some()),
+        };
+        if let Some(problem) = problem {
             // The message can start with a name, which must not get a capital letter.
             let cause = format!("{} of {} nodes are updated; {}", rollout.updated, rollout.nodes, rollout.message);
             found.add(object, problem.cause(cause).view(View::Events));
@@ -69,6 +74,30 @@ fn lost_agents(cluster: &Snapshot, rollout: &Rollout) -> Option<Problem> {
         ));
     let sites = lost.iter().filter_map(|node| site::of_node(node)).map(str::to_owned).collect();
     Some(Problem { affects: lost.into_iter().map(Ref::of).collect(), sites, ..problem.view(View::Events) })
+}
+
+fn unapproved(rollout: &Rollout) -> Problem {
+    let problem =
+        Problem::expected("RolloutAwaitingApproval", format!("The rollout of {} needs an approval", rollout.target));
+    let order = if rollout.commands.contains(&"approve") { "" } else { " once for the release, and then again" };
+    problem.next(format!("Check the first wave, and run `dhow fleet approve {}`{order}.", rollout.name))
+}
+
+fn stopped_settings(rollout: &Rollout) -> Option<Problem> {
+    let Rollout { name, target, .. } = rollout;
+    let problem = match rollout.phase {
+        Phase::Halted => Problem::error("SettingsHalted", format!("The change of {target} has failed")),
+        Phase::Blocked => Problem::warning("SettingsBlocked", format!("The change of {target} cannot continue")),
+        _ => return None,
+    };
+    let mut next = "Correct the settings. The release is not affected.".to_owned();
+    for (command, purpose) in [("undo", "bring the earlier settings back"), ("resume", "continue anyway")] {
+        if rollout.commands.contains(&command) {
+            next += &format!(" To {purpose}, run `dhow fleet {command} {name}`.");
+        }
+    }
+    let causes = rollout.failures.iter().filter(|(_, why)| !rollout.message.contains(why.as_str()));
+    Some(problem.evidence(causes.map(|(node, why)| format!("{node}: {why}"))).next(next))
 }
 
 fn stopped(rollout: &Rollout, is_restored: bool) -> Option<Problem> {

@@ -707,6 +707,19 @@ an updated agent with an installed binary of 0.4 is a note:
     - {metadata: {name: d, annotations: *old-starter}, spec: *range, status: *agent}
   codes: []
   says: ["2 nodes (a, d) cannot go back"]
+a bad setting is no problem of the release:
+  DaemonSet:
+    - status:
+        conditions:
+          - type: WavesRecord
+            message: '{"phase": "Complete", "record": {"format": 1, "revision": "h", "completed": ["h"]}, "changes": {"3":
+              {"phase": "Halted", "objects": ["ConfigMap device.node.b"], "record": {"revision": "change 3"}}}}'
+  codes: [SettingsHalted]
+  says: [ConfigMap device.node.b, bring the earlier settings back]
+a rollout that awaits approval is a note:
+  DaemonSet: [{status: {conditions: [{type: WavesRecord, message: '{"phase": "AwaitingApproval", "record": {"format": 1}}'}]}}]
+  codes: []
+  says: [needs an approval, dhow fleet approve daemonset/x]
 a user of one namespace sees a blocked DaemonSet:
   namespace: a
   AgentUpdate: forbidden

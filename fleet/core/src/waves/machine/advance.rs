@@ -13,7 +13,7 @@ const BRIEF_SILENCE_MS: u64 = 180_000;
 const HEARTBEAT_POLL_MS: u64 = 1_000;
 /// Names in one list of a message.
 const NAMES_MAX: usize = 3;
-/// Lists of waiting nodes in one message. There are seven causes besides the limits.
+/// Lists of waiting nodes in one message. There are eight causes besides the limits.
 const WAITS_MAX: usize = 12;
 
 /// The phase in which a rollout stays for now, and why.
@@ -39,8 +39,7 @@ const TRANSITIONS: [fn(&mut Round<'_>) -> Stop; 11] = [
 
 pub(super) fn advance(round: &mut Round<'_>) -> (Phase, String) {
     if let Some((phase, message)) = TRANSITIONS.iter().find_map(|transition| transition(round)) {
-        let is_under_way = matches!(phase, Phase::Progressing | Phase::Observing | Phase::Waiting);
-        return (phase, if is_under_way { message + &round.waits() } else { message });
+        return (phase, if phase.is_under_way() { message + &round.waits() } else { message });
     }
     round.record.complete();
     let parts = [
@@ -278,7 +277,11 @@ impl Round<'_> {
         let closed: BTreeSet<&str> = waiting.clone().filter(|node| !node.is_open).map(|node| &*node.site).collect();
         let Some(names) = list(closed.iter().copied()) else {
             let Some((node, limit)) = waiting.find_map(|node| Some((node, self.exceeded(node, &[].into())?))) else {
-                let names = self.names(|it| it.is_resting && it.member.is_online && it.is_outdated() && among(it))?;
+                let is_busy = |it: &Node<'_>| it.is_resting && it.member.is_online && it.is_outdated() && among(it);
+                if let Some(names) = self.names(|it| is_busy(it) && it.member.activity == Activity::Engaged) {
+                    return Some((Phase::Waiting, format!("another change is under way on {names}")));
+                }
+                let names = self.names(is_busy)?;
                 return Some((Phase::Waiting, format!("the agent or a Pod of {names} is stopping or starting")));
             };
             let name = node.member.name;
@@ -309,6 +312,7 @@ impl Round<'_> {
             _ if !node.member.is_online && node.member.activity == Activity::Stopped => "power",
             _ if !node.member.is_online => "contact",
             _ if has_started => "the download and the switch",
+            _ if node.member.activity == Activity::Engaged => "another change",
             _ if node.is_resting => "their Pods",
             _ if !node.is_open => "their window",
             _ => self.exceeded(node, &[].into()).map_or("their turn", |limit| &limit.name),

@@ -101,14 +101,18 @@ fn print_rollouts(Fleet { rollouts, unread, .. }: &Fleet) {
         notes.extend(causes.take(FAILURES_MAX).map(|(node, why)| format!("{node} failed: {why}")));
         notes.extend(rollout.skipped.iter().map(|(why, nodes)| format!("{nodes} skipped: {why}")));
         if !notes.is_empty() {
-            print_block(&format!("{}:", rollout.name), &notes);
+            print_block(&format!("{}:", title(rollout)), &notes);
         }
     }
 }
 
+fn title(rollout: &Rollout) -> String {
+    if rollout.settings { format!("{} ({})", rollout.name, rollout.revision) } else { rollout.name.to_string() }
+}
+
 fn rollout_row(rollout: &Rollout) -> [String; 7] {
     [
-        rollout.name.to_string(),
+        title(rollout),
         rollout.target.clone(),
         rollout.phase.as_str().to_owned(),
         if rollout.waves.is_empty() { String::new() } else { rollout.waves.len().to_string() },

@@ -3,9 +3,46 @@
 use anyhow::bail;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::{Phase, Status, UNDONE};
+use std::collections::BTreeSet;
+
+/// Follows a rollout. If the release of a DaemonSet is complete from the start, it follows the changes of its devices'
+/// settings instead. Those never hold up a release.
+#[derive(Default)]
+pub(super) struct Follower {
+    has_seen_release: bool,
+    /// The changes that have been seen under way.
+    changes: BTreeSet<u64>,
+}
+
+impl Follower {
+    /// Returns whether the rollout is complete, and the line that says how far it is.
+    pub(super) fn see(&mut self, plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
+        let release = of(plural, object, name)?;
+        let Some(status) = Status::of(object) else { return Ok(release) };
+        self.has_seen_release |= !release.0 && (status.phase != Phase::Complete || !status.record.is_stable());
+        if self.has_seen_release {
+            return Ok(release);
+        }
+        let mut pending = status.pending_edits.map(|_| "the settings of devices have changed".to_owned());
+        for (number, change) in status.changes {
+            match change.phase {
+                Phase::Halted if self.changes.contains(&number) => {
+                    bail!("a change of daemonset \"{name}\" has halted: {}\nhint: see `dhow status`", change.message)
+                }
+                Phase::Progressing | Phase::Observing | Phase::AwaitingApproval => {
+                    self.changes.insert(number);
+                    pending = Some(change.message);
+                }
+                _ => {}
+            }
+        }
+        Ok(pending
+            .map_or(release, |why| (false, format!("Waiting for daemonset \"{name}\" rollout to finish: {why}..."))))
+    }
+}
 
 /// Returns whether the rollout is complete, and the line that says how far it is.
-pub(super) fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
+fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)> {
     if plural == "deployments" {
         return of_deployment(object, name);
     }
@@ -119,6 +156,25 @@ mod tests {
             let record = json!({"phase": phase, "record": {"format": 1}}).to_string();
             let set = json!({"status": {"conditions": [{"type": "WavesRecord", "message": record}]}});
             assert_eq!(of("daemonsets", &set, "till").ok().map(|(done, _)| done), expected, "{phase}");
+        }
+    }
+
+    #[test]
+    fn settings_count_only_if_no_release_is_under_way() {
+        for (steps, expected) in [
+            (&[("Observing", "Observing"), ("Complete", "Observing")][..], Some(true)),
+            (&[("Complete", "Halted")], Some(true)),
+            (&[("Complete", "Observing")], Some(false)),
+            (&[("Complete", "Observing"), ("Complete", "Halted")], None),
+        ] {
+            let mut follower = Follower::default();
+            let results = steps.iter().map(|(release, change)| {
+                let record = json!({"format": 1, "revision": "a", "completed": ["a"]});
+                let waves = json!({"phase": release, "record": record, "changes": {"1": {"phase": change}}});
+                let set = json!({"status": {"conditions": [{"type": "WavesRecord", "message": waves.to_string()}]}});
+                follower.see("daemonsets", &set, "till").ok().map(|(done, _)| done)
+            });
+            assert_eq!(results.collect::<Vec<_>>().pop(), Some(expected), "{steps:?}");
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! `manage` creates missing Pods and deletes surplus ones, `update` replaces outdated Pods, `template` builds the Pod
 //! for a node, `prefetch` has new images fetched first, `waves` limits an update to some Sites, `config` keeps each
-//! revision's configuration for that, `images` pins its images, `chooser` and `per_device` give each node its objects, and `status` computes the status.
+//! revision's configuration for that, `images` pins its images, `chooser` and `per_device` give each node its objects,
+//! `settings` replaces the Pods whose own objects have changed, and `status` computes the status.
 
 mod chooser;
 mod config;
@@ -10,6 +11,7 @@ mod images;
 mod manage;
 mod per_device;
 mod prefetch;
+mod settings;
 mod status;
 pub(super) mod template;
 mod update;
@@ -31,10 +33,11 @@ use dhow_api::selector::LabelSelector;
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::config::template_of;
-use dhow_fleet::waves::{Record, Settings, Status};
+use dhow_fleet::waves::{Settings, Status};
 use dhow_state::{Key, Object};
 use dhow_types::{ColdSort as _, Time};
 use images::Pinned;
+use settings::Offer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use waves::Waves;
@@ -81,6 +84,10 @@ struct Spot<'a> {
     is_desired: bool,
     /// False if waves exclude the node from the rolling update and its budget.
     may_update: bool,
+    /// The change of settings whose rolling update and budget include the node instead.
+    change: Option<u64>,
+    /// The Pod that this change wants here, until only that is left.
+    offer: Option<Offer>,
     pods: Vec<&'a Arc<Pod>>,
     /// The Pods that only prefetch images.
     requests: Vec<&'a Arc<Pod>>,
@@ -149,9 +156,9 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         return plan;
     }
     if let Some(mut stored) = stored {
-        round.pinned = round.find_digests(&history, &stored.record);
+        round.pinned = round.find_digests(&history, &stored);
         stored.warnings.extend(round.image_warnings());
-        round.identify(&choosers, &stored.record);
+        round.identify(&choosers, &stored);
         round.plan_waves(&tree, stored, &choosers, &mut plan);
     }
     if round.waves.as_ref().is_some_and(Waves::must_store_first) {
@@ -172,13 +179,14 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         let pods = || round.spots.iter().flat_map(|spot| &spot.pods);
         let is_used = |revision: &Revision| {
             let hash = revision.object.index.label(REVISION_HASH);
-            let is_needed = |record: &Record| {
+            let is_needed = |status: &Status| {
+                let record = &status.record;
                 let earlier = record.completed.iter().rfind(|name| template_of(name) != round.hash);
-                let names = earlier.into_iter().chain(record.held.values()).map(String::as_str);
+                let names = earlier.map(String::as_str).into_iter().chain(status.releases_in_use());
                 names.chain(record.undo_target()).any(|name| Some(template_of(name)) == hash)
             };
             pods().any(|pod| pod.label(REVISION_HASH) == hash)
-                || round.waves.as_ref().is_some_and(|waves| is_needed(&waves.status.record))
+                || round.waves.as_ref().is_some_and(|waves| is_needed(&waves.status))
         };
         history.forget(is_used, set.history_max, &mut plan);
     }
@@ -210,6 +218,8 @@ impl<'a> Round<'a> {
                 is_offline,
                 is_desired: fit == Fit::Starts,
                 may_update: true,
+                change: None,
+                offer: None,
                 pods,
                 requests,
             });
@@ -222,6 +232,8 @@ impl<'a> Round<'a> {
             is_offline: false,
             is_desired: false,
             may_update: true,
+            change: None,
+            offer: None,
             pods,
             requests: Vec::new(),
         }));
@@ -259,22 +271,30 @@ impl<'a> Round<'a> {
     }
 
     /// Finds the revision of each Pod: the newest that gives its node the same template and configuration.
-    fn identify(&mut self, choosers: &Choosers<'_>, record: &Record) {
+    fn identify(&mut self, choosers: &Choosers<'_>, status: &Status) {
         choosers.wanted().clone_into(&mut self.revision);
-        let names = [&self.revision].into_iter().chain(record.completed.iter().rev()).chain(record.held.values());
-        let known: Vec<_> = names.filter_map(|name| Some((name, choosers.get(name)?))).collect();
+        let record = &status.record;
+        let names = [&self.revision].into_iter().chain(record.completed.iter().rev()).map(String::as_str);
+        let others: BTreeSet<&str> = status.releases_in_use().collect();
+        let known: Vec<_> = names.chain(others).filter_map(|name| Some((name, choosers.get(name)?))).collect();
         for (node, pod) in self.spots.iter().flat_map(|spot| spot.pods.iter().copied().map(|pod| (spot.name, pod))) {
             let (uid, hash) = (pod.object.index.uid.as_str(), pod.label(REVISION_HASH).unwrap_or_default());
-            let mark = self.marks.get(uid).cloned().or_else(|| choosers.get(hash)?.mark(node));
+            let mark = self.mark_of(pod, node, choosers);
             let found = known.iter().filter(|(_, chooser)| chooser.hash == hash).find(|(name, chooser)| {
                 // A Pod that is replaced at once needs no wave.
-                chooser.mark(node).is_none_or(|own| Some(own) == mark)
+                chooser.gives(node, mark.as_deref())
                     || (record.stable() == Some(name) && chooser.is_outdated(pod, node))
             });
             if mark.is_some() || found.is_some() {
-                self.revisions.insert(uid, found.map(|(name, _)| (*name).clone()).unwrap_or_default());
+                self.revisions.insert(uid, found.map(|(name, _)| (*name).to_owned()).unwrap_or_default());
             }
         }
+    }
+
+    /// Returns the mark of a Pod. One from before the ledger has that of the first revision of its template.
+    fn mark_of(&self, pod: &Pod, node: &str, choosers: &Choosers<'_>) -> Option<String> {
+        let own = self.marks.get(pod.object.index.uid.as_str()).cloned();
+        own.or_else(|| choosers.get(pod.label(REVISION_HASH)?)?.given_mark(node))
     }
 
     fn revision_of<'b>(&'b self, pod: &'b Pod) -> &'b str {

@@ -9,10 +9,11 @@ use crate::plan::names_from;
 use crate::views::{Content, DaemonSet, Node, Phase, Pod};
 use dhow_api::kinds::per_device::{self, CHOSEN, CLAIMS, CONFIGURATION, Device, Entry};
 use dhow_api::{Tree, meta, references};
+use dhow_fleet::waves::changes::{self, Layer};
 use dhow_fleet::waves::config::{Choice, Ledger, Pins, template_of};
 use dhow_state::Key;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
@@ -95,6 +96,9 @@ pub(super) struct Chooser<'a> {
     entries: Vec<(Entry, bool)>,
     /// `None` if Pods get the originals.
     pins: Option<Arc<Pins>>,
+    /// The nodes that get other versions than `pins`.
+    devices: Arc<BTreeMap<String, changes::Device>>,
+    layer: Layer,
 }
 
 impl<'a> Chooser<'a> {
@@ -113,7 +117,17 @@ impl<'a> Chooser<'a> {
             });
             entries.push((entry, is_optional));
         }
-        Self { cache, set, hash: hash.to_owned(), template: Arc::new(template), references, entries, pins: None }
+        Self {
+            cache,
+            set,
+            hash: hash.to_owned(),
+            template: Arc::new(template),
+            references,
+            entries,
+            pins: None,
+            devices: Arc::default(),
+            layer: Layer::Offered,
+        }
     }
 
     pub(super) fn has_references(&self) -> bool {
@@ -132,48 +146,51 @@ impl<'a> Chooser<'a> {
         entry.names(&self.set.object.key.name, device(self.cache, node))
     }
 
-    /// Lists the objects that the Pods of some nodes can get.
-    pub(super) fn choices(&self, nodes: &[&str]) -> Vec<Choice> {
+    /// Lists the objects that the Pods of some nodes can get. The `idle` nodes have no Pod, and are to have none.
+    pub(super) fn choices(&self, nodes: &[&str], idle: &BTreeSet<&str>) -> Vec<Choice> {
         let mut choices = Vec::new();
         for ((resource, stem), &is_optional) in &self.references {
             let default = Name::shared(resource, stem).id();
             let Some((entry, _)) = self.entry(resource, stem).filter(|_| !nodes.is_empty()) else {
-                choices.push(Choice { objects: vec![default], site: None, is_optional });
+                choices.push(Choice { objects: vec![default], node: None, is_optional });
                 continue;
             };
             for node in nodes {
                 let own = self.own(entry, node);
                 let own = own.iter().map(|name| Name::chosen(resource, stem, name).id());
-                let site = device(self.cache, node).site.map_or_else(|| format!("node/{node}"), str::to_owned);
-                choices.push(Choice { objects: own.chain([default.clone()]).collect(), site: Some(site), is_optional });
+                let objects = own.chain([default.clone()]).collect();
+                choices.push(Choice { objects, node: (!idle.contains(node)).then(|| (*node).to_owned()), is_optional });
             }
         }
         choices
     }
 
-    fn pin(&self, name: Name<'_>) -> Option<&str> {
-        self.pins.as_ref()?.get(&name.id()).map(String::as_str)
+    fn pin(&self, name: Name<'_>, node: &str) -> Option<&str> {
+        let id = name.id();
+        let pinned = self.pins.as_ref()?.get(&id)?;
+        Some(self.devices.get(node).map_or(pinned, |device| device.version(&id, pinned, self.layer)))
     }
 
-    fn exists(&self, entry: &Entry, chosen: &str) -> bool {
+    fn exists(&self, entry: &Entry, chosen: &str, node: &str) -> bool {
         let name = Name::chosen(entry.resource, &entry.name, chosen);
-        self.pin(name).map_or_else(|| self.cache.object(&name.key(self.set)).is_some(), |version| !version.is_empty())
+        self.pin(name, node)
+            .map_or_else(|| self.cache.object(&name.key(self.set)).is_some(), |version| !version.is_empty())
     }
 
-    fn has_default(&self, (entry, is_optional): &(Entry, bool)) -> bool {
-        entry.resource != CLAIMS && (*is_optional || self.exists(entry, &entry.name))
+    fn has_default(&self, (entry, is_optional): &(Entry, bool), node: &str) -> bool {
+        entry.resource != CLAIMS && (*is_optional || self.exists(entry, &entry.name, node))
     }
 
     /// Returns the name that a new Pod uses. If nothing exists, the Pod waits for the most specific object.
     fn choose(&self, listed @ (entry, _): &(Entry, bool), node: &str) -> String {
         let own = self.own(entry, node);
-        let found = own.iter().find(|name| self.exists(entry, name));
-        found.or(own.first().filter(|_| !self.has_default(listed))).unwrap_or(&entry.name).clone()
+        let found = own.iter().find(|name| self.exists(entry, name, node));
+        found.or(own.first().filter(|_| !self.has_default(listed, node))).unwrap_or(&entry.name).clone()
     }
 
     /// Returns the version in the name of a copy. A missing object has the template's hash, under which it will be bound.
-    fn version(&self, name: Name<'_>) -> Option<&str> {
-        self.pin(name).map(|version| if version.is_empty() { &self.hash } else { version })
+    fn version(&self, name: Name<'_>, node: &str) -> Option<&str> {
+        self.pin(name, node).map(|version| if version.is_empty() { &self.hash } else { version })
     }
 
     /// Identifies the versions that a node gets. Returns `None` if it gets the originals.
@@ -183,9 +200,23 @@ impl<'a> Chooser<'a> {
         for (resource, stem) in self.references.keys() {
             let chosen = self.entry(resource, stem).map(|listed| self.choose(listed, node));
             let name = Name::chosen(resource, stem, chosen.as_deref().unwrap_or(stem));
-            text.extend([name.owner, "=", self.version(name).unwrap_or_default(), " "]);
+            text.extend([name.owner, "=", self.version(name, node).unwrap_or_default(), " "]);
         }
         Some(format!("{:016x}", names_from(text.bytes()).next_u64()))
+    }
+
+    /// Checks whether a Pod with this mark has this revision, with the settings of its node or those offered to it.
+    pub(super) fn gives(&self, node: &str, mark: Option<&str>) -> bool {
+        let has_offer = self.devices.get(node).is_some_and(|device| device.offer.is_some());
+        self.mark(node).is_none_or(|own| Some(&*own) == mark) || (has_offer && self.given_mark(node).as_deref() == mark)
+    }
+
+    /// Returns the mark that a node had before it was offered other settings.
+    pub(super) fn given_mark(&self, node: &str) -> Option<String> {
+        match self.devices.get(node).is_some_and(|device| device.offer.is_some()) {
+            true => Self { layer: Layer::Given, ..self.clone() }.mark(node),
+            false => self.mark(node),
+        }
     }
 
     /// Returns the template for one node.
@@ -201,11 +232,11 @@ impl<'a> Chooser<'a> {
             let name = Name::chosen(resource, reference, &chosen);
             // An object that cannot be copied is better than no Pod.
             let is_uncopied = |version: &str| {
-                self.pin(name) != Some("")
+                self.pin(name, node) != Some("")
                     && name.copy(self.cache, self.set, version).is_none()
                     && self.cache.object(&name.key(self.set)).is_some()
             };
-            let copy = self.version(name).filter(|version| !is_uncopied(version)).map(|it| name.copy_name(it));
+            let copy = self.version(name, node).filter(|version| !is_uncopied(version)).map(|it| name.copy_name(it));
             *reference = copy.unwrap_or(chosen);
         });
         for secret in
@@ -238,12 +269,13 @@ impl<'a> Chooser<'a> {
             let name = Name::chosen(entry.resource, &entry.name, &choice);
             // Any other change of a pinned object has to pass the waves.
             let is_urgent = || {
-                self.pin(name).is_none()
-                    || (pod.phase == Phase::Pending && !self.exists(entry, used))
+                self.pin(name, node).is_none()
+                    || (pod.phase == Phase::Pending && !self.exists(entry, used, node))
                     || content(self.cache, &name.key(self.set)).is_some_and(|it| it.is_exempt)
             };
             choice != used
-                && (is_foreign() || ((self.has_default(listed) || self.exists(entry, &choice)) && is_urgent()))
+                && (is_foreign()
+                    || ((self.has_default(listed, node) || self.exists(entry, &choice, node)) && is_urgent()))
         })
     }
 }
@@ -257,11 +289,15 @@ pub(super) struct Choosers<'a> {
     wanted: String,
     present: Chooser<'a>,
     all: BTreeMap<String, Chooser<'a>>,
+    /// The stored ledger, if there is one.
+    pub(super) ledger: Option<&'a Ledger>,
+    /// The choices of the wanted template.
+    pub(super) choices: Vec<Choice>,
 }
 
 impl<'a> Choosers<'a> {
     pub(super) fn new(present: Chooser<'a>) -> Self {
-        Self { wanted: present.hash.clone(), present, all: BTreeMap::new() }
+        Self { wanted: present.hash.clone(), present, all: BTreeMap::new(), ledger: None, choices: Vec::new() }
     }
 
     pub(super) fn add(&mut self, name: &str, template: impl FnOnce() -> Tree) {
@@ -270,8 +306,10 @@ impl<'a> Choosers<'a> {
         self.all.insert(name.to_owned(), chooser);
     }
 
-    /// Gives each revision the versions that a ledger has for it.
-    pub(super) fn pin(&mut self, ledger: &Ledger) {
+    /// Gives each revision the versions that a ledger has for it, and each device its own.
+    pub(super) fn pin(&mut self, ledger: &Ledger, devices: &BTreeMap<String, changes::Device>) {
+        let devices = Arc::new(devices.clone());
+        self.all.values_mut().chain([&mut self.present]).for_each(|chooser| chooser.devices = Arc::clone(&devices));
         if template_of(&ledger.wanted) == self.present.hash {
             self.wanted.clone_from(&ledger.wanted);
             self.present.pins = ledger.revisions.get(&ledger.wanted).cloned();

@@ -3,7 +3,7 @@
 //! The ledger and the copies belong to the set. Pods name the copies, so agents need to know nothing about them.
 
 use super::chooser::{Chooser, Choosers, Name};
-use super::{Round, template};
+use super::{Fit, Round, template};
 use crate::cache::{Cache, Seen};
 use crate::controllers::workloads::history::History;
 use crate::events::Note;
@@ -15,8 +15,8 @@ use crate::views::{
 use dhow_api::kinds::per_device;
 use dhow_api::references::{self, RESOURCES};
 use dhow_api::{Tree, meta};
-use dhow_fleet::waves::config::{COPY_OF, Choice, Input, LEDGER_OF, Ledger, Original, Pins, template_of};
-use dhow_fleet::waves::{Status, UNDONE};
+use dhow_fleet::waves::config::{COPY_OF, Choice, Input, LEDGER_OF, Ledger, Next, Original, Pins, template_of};
+use dhow_fleet::waves::{Requests, Status, UNDONE};
 use dhow_state::Key;
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
@@ -75,7 +75,7 @@ impl<'a> Round<'a> {
         // A Pod from before the ledger has the first revision of its template.
         let unmarked = self.pods().filter(|pod| !self.marks.contains_key(pod.object.index.uid.as_str()));
         let mut in_use: BTreeSet<&str> = unmarked.filter_map(|pod| pod.label(REVISION_HASH)).collect();
-        in_use.extend(record.held.values().map(String::as_str).chain(record.stable()));
+        in_use.extend(status.releases_in_use());
         let mut kept = in_use.clone();
         kept.extend(record.completed.iter().chain([&record.revision]).map(String::as_str));
         kept.retain(|name| revision_of(history, name).is_some() || record.stable() == Some(name));
@@ -86,8 +86,11 @@ impl<'a> Round<'a> {
         if holder.is_some() || choosers.all().any(|(_, chooser)| chooser.has_references()) {
             let nodes: Vec<&str> = self.spots.iter().map(|spot| spot.name).filter(|name| !name.is_empty()).collect();
             let used: BTreeSet<&str> = in_use.iter().map(|name| template_of(name)).chain([self.hash]).collect();
-            let choices = used.into_iter().filter_map(|hash| Some((hash, choosers.of_template(hash)?.choices(&nodes))));
-            let choices = choices.collect();
+            let idle = self.spots.iter().filter(|spot| spot.pods.is_empty() && spot.fit != Fit::Starts);
+            let idle: BTreeSet<&str> = idle.map(|spot| spot.name).collect();
+            let choices =
+                used.into_iter().filter_map(|hash| Some((hash, choosers.of_template(hash)?.choices(&nodes, &idle))));
+            let mut choices = choices.collect();
             let ledger = self.adopt(stored.clone(), history, &kept, &record.revision, &choices);
             let originals = self.originals(&ledger, &choices);
             let is_undone = meta::annotation(set, UNDONE) == Some(&record.attempt.to_string());
@@ -100,8 +103,10 @@ impl<'a> Round<'a> {
                 originals: &originals,
                 in_use,
                 kept,
+                requests: &Requests::of(set),
+                withheld: &BTreeSet::new(),
             };
-            let (next, pending) = ledger.plan(self.ctx.now, &input);
+            let Next { ledger: next, pending, pending_edits } = ledger.plan(self.ctx.now, &input);
             if next != stored || holder.is_some_and(|it| !self.owns(it)) {
                 plan.writes.push(self.store(&key, holder, &next));
                 warnings.push(format!(
@@ -110,16 +115,20 @@ impl<'a> Round<'a> {
                     key.name
                 ));
             }
-            choosers.pin(&stored);
+            choosers.pin(&stored, &status.devices);
+            choosers.ledger = holder.and_then(|it| it.ledger.as_ref());
+            choosers.choices = choices.remove(self.hash).unwrap_or_default();
             if plan.writes.is_empty() {
-                self.keep_copies(&stored, in_use, history, plan);
+                self.keep_copies(stored.versions(status, in_use), history, plan);
                 warnings.extend(self.warnings(&stored, &choosers));
             }
             pending
                 .iter()
+                .chain(&pending_edits)
                 .filter(|it| it.until > self.ctx.now)
                 .for_each(|it| plan.again_in(it.until.ms_since(self.ctx.now)));
             status.pending = pending;
+            status.pending_edits = pending_edits;
         }
         status.warnings = warnings;
         choosers
@@ -189,15 +198,15 @@ impl<'a> Round<'a> {
     fn originals(&self, ledger: &Ledger, choices: &BTreeMap<&str, Vec<Choice>>) -> BTreeMap<String, Original> {
         let mut ids: BTreeSet<&String> = choices.values().flatten().flat_map(|choice| &choice.objects).collect();
         ids.extend(ledger.revisions.values().flat_map(|pins| pins.keys()));
-        let wanted = ledger.revisions.get(&ledger.wanted).map(|pins| &**pins);
         let originals = ids.into_iter().filter_map(|id| {
             let (name, original) = (Name::of(id), self.original(Name::of(id))?);
             let copy = |version: &str| name.copy(self.ctx.cache, self.set, version);
             // A missing copy and that of an exempt object are about to get the original's content.
-            let own = wanted.and_then(|pins| pins.get(id)).filter(|version| !version.is_empty());
+            let own = ledger.latest(id).filter(|version| !version.is_empty());
             let own = own.filter(|it| original.is_exempt || copy(it).is_none_or(|copy| copy.digest == original.digest));
             let others = [&ledger.undone].into_iter().chain(ledger.revisions.values().map(|pins| &**pins));
-            let mut others = others.filter_map(|pins| pins.get(id));
+            let edits = ledger.changes.values().filter_map(|change| change.edits.get(id));
+            let mut others = others.filter_map(|pins| pins.get(id)).chain(edits.map(|edit| &edit.from));
             let known = own.or_else(|| others.find(|it| copy(it).is_some_and(|copy| copy.digest == original.digest)));
             let version = known.cloned().unwrap_or_else(|| self.new_version(original));
             Some((id.clone(), Original { version, is_exempt: original.is_exempt }))
@@ -231,16 +240,7 @@ impl<'a> Round<'a> {
             "ownerReferences": [controller_ref(&self.set.object)]}})
     }
 
-    fn keep_copies(&self, ledger: &Ledger, in_use: &BTreeSet<&str>, history: &History<'_>, plan: &mut Plan) {
-        let mut pinned: BTreeMap<(&str, &str), bool> = BTreeMap::new();
-        let revisions = ledger.revisions.iter();
-        let revisions =
-            revisions.map(|(name, pins)| (&**pins, *name == ledger.wanted || in_use.contains(name.as_str())));
-        for (pins, is_used) in revisions.chain([(&ledger.undone, false)]) {
-            for (id, version) in pins.iter().filter(|(_, version)| !version.is_empty()) {
-                *pinned.entry((id, version)).or_default() |= is_used;
-            }
-        }
+    fn keep_copies(&self, pinned: BTreeMap<(&str, &str), bool>, history: &History<'_>, plan: &mut Plan) {
         let mut kept = BTreeSet::new();
         for ((id, version), is_used) in pinned {
             let (name, original) = (Name::of(id), self.original(Name::of(id)));
@@ -313,6 +313,7 @@ impl<'a> Round<'a> {
                      or roll it out again with `dhow rollout restart`."
                 ));
             }
+            let version = ledger.latest(id).unwrap_or(version);
             let copy = (!version.is_empty()).then(|| name.copy(self.ctx.cache, self.set, version))?;
             match (self.original(name), copy) {
                 (None, copy) => copy.filter(|copy| !copy.is_empty).map(|copy| {

@@ -12,7 +12,7 @@ use dhow_api::images::{self, PINNED, Pins, RECORDS};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::config::template_of;
-use dhow_fleet::waves::{Record, most_common};
+use dhow_fleet::waves::{Status, most_common};
 use dhow_state::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,9 +50,9 @@ impl Pinned<'_> {
 
 impl<'a> Round<'a> {
     /// Finds the digests of the templates in a record. An abandoned template has none, so its tags count again if it returns.
-    pub(super) fn find_digests(&self, history: &History<'a>, record: &Record) -> Pinned<'a> {
-        let names = record.completed.iter().chain(record.held.values());
-        let kept: BTreeSet<&str> = names.map(|name| template_of(name)).chain([self.hash]).collect();
+    pub(super) fn find_digests(&self, history: &History<'a>, status: &Status) -> Pinned<'a> {
+        let names = status.record.completed.iter().map(String::as_str).chain(status.releases_in_use());
+        let kept: BTreeSet<&str> = names.map(template_of).chain([self.hash]).collect();
         let mut pinned = BTreeMap::new();
         for revision in history.revisions.iter().copied() {
             let hash = hash_of(revision);

@@ -41,7 +41,7 @@ impl<'a> Round<'a> {
             return;
         }
         let (present, former): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) =
-            running.into_iter().partition(|pod| self.is_present(pod));
+            running.into_iter().partition(|pod| self.is_next(spot, pod));
         changes.stop.extend(present.iter().skip(1).chain(former.iter().skip(1)));
         if let (Some(new), Some(old)) = (present.first(), former.first())
             && ((!old.ready() && !is_unconfirmed(old)) || self.is_available(new))

@@ -4,6 +4,7 @@
 use super::{Changes, Fit, Round, Spot, is_unconfirmed};
 use crate::plan::Plan;
 use crate::views::{Node, Pod};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The time after which a Pod that its node reports as not ready counts as failing rather than starting.
@@ -21,28 +22,39 @@ impl<'a> Round<'a> {
         if waits.clone().any(|pod| !self.is_available(pod)) {
             plan.again_in(super::pods::next_available_ms(self.ctx.now, self.set.min_ready_s, waits));
         }
-        match usize::try_from(self.set.max_surge(self.desired)).unwrap_or(0) {
-            0 => self.stop_first(),
-            surge => self.start_first(surge),
+        // The release and each change of settings have their own budget, so that a broken Pod holds back only its own.
+        let mut groups = BTreeMap::<Option<u64>, Vec<&Spot<'a>>>::new();
+        for spot in self.spots.iter().filter(|spot| spot.may_update || spot.change.is_some()) {
+            groups.entry(spot.change).or_default().push(spot);
         }
+        let mut changes = Changes::default();
+        for spots in groups.values() {
+            match usize::try_from(self.set.max_surge(self.desired)).unwrap_or(0) {
+                0 => changes.stop.extend(self.stop_first(spots)),
+                surge => changes.start.extend(self.start_first(spots, surge)),
+            }
+        }
+        changes
     }
 
     fn pair(&self, spot: &Spot<'a>) -> Pair<'a> {
-        let of =
-            |present: bool| spot.pods.iter().copied().find(|pod| !pod.deleting() && self.is_present(pod) == present);
+        let is_new = |pod: &Pod| (spot.change.is_some() && spot.offer.is_none()) || self.is_next(spot, pod);
+        let of = |new: bool| spot.pods.iter().copied().find(|pod| !pod.deleting() && is_new(pod) == new);
         Pair { new: of(true), old: of(false) }
     }
 
     /// Stops old pods that do not serve anyway, and others as long as few enough nodes are without.
-    fn stop_first(&self) -> Changes<'a> {
+    fn stop_first(&self, spots: &[&Spot<'a>]) -> Vec<&'a Arc<Pod>> {
         let mut unavailable = 0;
         let (mut stop, mut candidates) = (Vec::new(), Vec::new());
-        for spot in self.spots.iter().filter(|spot| spot.may_update && !spot.pods.is_empty()) {
+        for spot in spots.iter().filter(|spot| !spot.pods.is_empty()) {
             match self.pair(spot) {
                 Pair { new, .. } if spot.is_offline => {
                     unavailable += usize::from(new.is_some_and(|new| self.suggests_bad_template(new, spot.name)));
                 }
-                Pair { new: None, old: Some(old) } if is_unconfirmed(old) || self.awaits_images(spot) => {
+                Pair { new: None, old: Some(old) }
+                    if is_unconfirmed(old) || (spot.may_update && self.awaits_images(spot)) =>
+                {
                     unavailable += usize::from(!self.is_available(old));
                 }
                 Pair { new: None, old: Some(old) } if self.is_available(old) => candidates.push(old),
@@ -56,7 +68,7 @@ impl<'a> Round<'a> {
         }
         let max = usize::try_from(self.set.max_unavailable(self.desired)).unwrap_or(0);
         stop.extend(candidates.into_iter().take(max.saturating_sub(unavailable)));
-        Changes { stop, ..Changes::default() }
+        stop
     }
 
     /// Returns whether the new Pod of an offline node counts as unavailable. If none did, a bad template would reach one
@@ -74,10 +86,10 @@ impl<'a> Round<'a> {
 
     /// Starts new pods beside old ones, on nodes without a serving pod at once. The old one is stopped by `manage`
     /// when the new one serves.
-    fn start_first(&self, surge: usize) -> Changes<'a> {
+    fn start_first(&self, spots: &[&Spot<'a>], surge: usize) -> Vec<&'a str> {
         let mut under_way = 0;
         let (mut start, mut candidates) = (Vec::new(), Vec::new());
-        for spot in self.spots.iter().filter(|spot| spot.may_update && spot.fit == Fit::Starts && !spot.is_offline) {
+        for spot in spots.iter().filter(|spot| spot.fit == Fit::Starts && !spot.is_offline) {
             match self.pair(spot) {
                 Pair { new: None, old: Some(old) } if self.is_available(old) => candidates.push(spot.name),
                 Pair { new: None, old: Some(old) } if is_unconfirmed(old) => {}
@@ -87,6 +99,6 @@ impl<'a> Round<'a> {
             }
         }
         start.extend(candidates.into_iter().take(surge.saturating_sub(under_way)));
-        Changes { start, ..Changes::default() }
+        start
     }
 }

@@ -2,6 +2,7 @@
 //! new Pods and for the choice of nodes.
 
 use super::chooser::{Choosers, Name};
+use super::settings;
 use super::{Fit, Placement, Round, Spot, is_unconfirmed};
 use crate::events::Note;
 use crate::plan::Plan;
@@ -9,6 +10,8 @@ use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH, Site};
 use crate::waves::{POLL_MS, activity, ails, is_held, is_waiting, report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
+use dhow_fleet::waves::changes::{self, Fleet, Seen};
+use dhow_fleet::waves::config::Ledger;
 use dhow_fleet::waves::pods::{self, Excuse, Health};
 use dhow_fleet::waves::{
     self, Activity, Controls, Decision, Member, Order, Progress, Record, Rollout, Settings, Status,
@@ -24,8 +27,16 @@ pub(super) struct Waves<'a> {
     pub(super) status: Status,
     /// The time that a node has for each step of its update.
     pub(super) timeout_ms: u64,
-    /// The nodes that follow the stable revision or that of their held Site, with its name.
+    /// The nodes that follow the stable revision, that of their held Site or that of their offer, with its name.
     kept: BTreeMap<&'a str, String>,
+}
+
+/// The rollout for which a Pod is judged.
+#[derive(Clone, Copy)]
+struct Trial<'a> {
+    record: &'a Record,
+    is_stable: bool,
+    timeout_ms: u64,
 }
 
 impl Waves<'_> {
@@ -34,10 +45,18 @@ impl Waves<'_> {
         self.kept.get(node).map(String::as_str)
     }
 
-    /// Returns whether the status has to be stored before any Pod changes. A Pod may be the only trace of a failure.
+    /// Returns whether the status has to be stored before any Pod changes. A Pod may be the only trace of a failure,
+    /// or of the release that its node keeps.
     pub(super) fn must_store_first(&self) -> bool {
-        let (old, new) = (&self.stored.record, &self.status.record);
-        old.attempt != new.attempt || new.failures.keys().any(|node| !old.failures.contains_key(node))
+        let has_news = |old: &Record, new: &Record| {
+            old.attempt != new.attempt || new.failures.keys().any(|node| !old.failures.contains_key(node))
+        };
+        let mut changes = self.status.changes.iter();
+        has_news(&self.stored.record, &self.status.record)
+            || changes.any(|(number, new)| {
+                self.stored.changes.get(number).is_some_and(|old| has_news(&old.record, &new.record))
+            })
+            || settings::offers(&self.stored).ne(settings::offers(&self.status))
     }
 }
 
@@ -50,8 +69,10 @@ impl Round<'_> {
         controls.paused |= !faults.is_empty();
         let Settings { timeout_ms, pause_ms, .. } = settings;
         stored.record.held = self.held_sites(&stored.record);
-        let Decision { mut status, orders, wake } = self.decide(settings, &controls, &stored.record, choosers);
+        let Decision { mut status, orders, wake } = self.decide(&settings, &controls, &stored, choosers);
         (status.warnings, status.pending) = (stored.warnings.clone(), stored.pending.clone());
+        status.pending_edits.clone_from(&stored.pending_edits);
+        self.describe_changes(&mut status, &stored, plan);
         let failing = self.spots.iter().filter(|spot| self.is_failing(spot, &stored, pause_ms));
         status.failing = failing.map(|spot| spot.name.to_owned()).collect();
         // Nothing is written when a Pod runs out of time to start.
@@ -76,14 +97,18 @@ impl Round<'_> {
             let Some(node) = self.ctx.cache.named::<Node>(spot.name) else { continue };
             let has_new = spot.pods.iter().any(|pod| pod.active() && self.is_present(pod));
             // The waves account for these nodes. If they used up `maxUnavailable`, a rollout could not be resumed.
+            let device = status.devices.get(spot.name);
             let is_broken = status.record.failures.contains_key(spot.name)
+                || device.is_some_and(|device| device.last.is_some() || device.unproven.is_some())
                 || pods::before(&status.record, spot.name) == Health::Down;
             let is_written_off = spot.is_offline || (has_new && is_broken);
             let held = node.site().and_then(|site| status.record.held.get(site)).map(String::as_str);
             spot.may_update = order == Order::Update && !is_written_off && held.is_none();
+            settings::take_turn(spot, &status, choosers, has_new);
             let has_old = spot.pods.iter().any(|pod| !self.is_present(pod));
             let stable = stable.filter(|_| order == Order::Hold || (order == Order::Wait && has_old));
-            if let Some(name) = held.or(stable).filter(|name| !has_new && *name != self.revision) {
+            let offered = device.and_then(|device| device.offer.as_ref()).map(|offer| offer.release.as_str());
+            if let Some(name) = offered.or(held.or(stable).filter(|_| !has_new)).filter(|name| *name != self.revision) {
                 let placement = || choosers.get(name).map(|chooser| Placement::of(&chooser.template["spec"]));
                 spot.fit =
                     placements.entry(name).or_insert_with(placement).as_ref().map_or(Fit::Stays, |it| it.fit(node));
@@ -114,13 +139,8 @@ impl Round<'_> {
         held.collect()
     }
 
-    fn decide(
-        &self,
-        mut settings: Settings,
-        controls: &Controls,
-        stored: &Record,
-        choosers: &Choosers<'_>,
-    ) -> Decision {
+    fn decide(&self, settings: &Settings, controls: &Controls, status: &Status, choosers: &Choosers<'_>) -> Decision {
+        let stored = &status.record;
         let old = self.spots.iter().flat_map(|spot| &spot.pods).filter(|pod| !self.is_present(pod));
         // A new set has nothing to protect, so its first template is stable at once.
         let baseline = waves::most_common(old.filter_map(|pod| pod.label(REVISION_HASH))).unwrap_or(&self.revision);
@@ -134,8 +154,8 @@ impl Round<'_> {
             let newest = node.zip(spot.pods.iter().rfind(|pod| pod.active()));
             let activity =
                 newest.map_or(Activity::Running, |(node, pod)| activity(self.ctx, node, pod, settings.pause_ms));
-            let progress =
-                |node: &Node| self.progress(spot, node, activity, is_stable, stored).held_if(is_held(cache, node));
+            let trial = Trial { record: stored, is_stable, timeout_ms: settings.timeout_ms };
+            let progress = |node: &Node| self.progress(spot, node, activity, trial).held_if(is_held(cache, node));
             Member {
                 name: spot.name,
                 site: node.and_then(|node| site_of(cache, node)),
@@ -148,7 +168,7 @@ impl Round<'_> {
                 progress: node.map_or(Progress::Exempt, |node| progress(node)),
             }
         });
-        let mut members: Vec<Member<'_>> = members.collect();
+        let members: Vec<Member<'_>> = members.collect();
         let stable =
             stored.stable().and_then(|name| choosers.get(name)).filter(|it| !is_stable && it.hash == self.hash);
         let is_unaffected = |spot: &&Spot<'_>| {
@@ -156,25 +176,34 @@ impl Round<'_> {
                 && spot.pods.iter().all(|pod| self.is_present(pod))
         };
         let unaffected: BTreeSet<&str> = self.spots.iter().filter(is_unaffected).map(|spot| spot.name).collect();
-        pods::narrow(&mut members, &mut settings, &unaffected);
-        let rollout = Rollout {
+        let release = Rollout {
             revision: &self.revision,
             scope: "",
             leader_since: cache.watched_since,
             baseline: Some(baseline),
-            settings: &settings,
+            settings,
             controls,
             members: &members,
             windows: &windows(cache),
         };
-        let mut decision = waves::plan(self.ctx.now, &rollout, stored);
-        // A failure that an administrator has accepted must not halt the next revision on a node that it does not change.
-        let accepted = stored.accepted.iter().filter(|name| unaffected.contains(name.as_str()));
-        decision.status.record.accepted.extend(accepted.cloned());
+        let judge = |id: usize, record: &Record| {
+            let spot = &self.spots[id];
+            let pod = spot.pods.iter().rfind(|pod| !pod.deleting()).zip(cache.named::<Node>(spot.name));
+            let trial = Trial { record, is_stable: false, timeout_ms: settings.timeout_ms };
+            pod.map_or(Progress::Starting, |(pod, node)| self.judge(spot, node, pod, members[id].activity, trial))
+        };
+        let seen: Vec<Seen<'_>> = self.spots.iter().map(|spot| self.see(spot, status, choosers)).collect();
+        let empty = Ledger::default();
+        let ledger = choosers.ledger.unwrap_or(&empty);
+        let fleet =
+            Fleet { release, unaffected: &unaffected, seen: &seen, ledger, choices: &choosers.choices, judge: &judge };
+        let mut decision = changes::plan(self.ctx.now, &fleet, status);
+        let is_changing = decision.status.changes.values().any(|change| change.phase.is_under_way());
         let is_in_flux = |it: &Member<'_>| {
             it.activity != Activity::Running || (it.progress == Progress::Starting && !it.ailments.is_empty())
         };
-        if decision.status.phase != waves::Phase::Complete && members.iter().any(|it| it.is_online && is_in_flux(it)) {
+        let is_active = is_changing || decision.status.phase != waves::Phase::Complete;
+        if is_active && members.iter().any(|it| it.is_online && is_in_flux(it)) {
             decision.wake = decision.wake.into_iter().chain([self.ctx.now + POLL_MS]).min();
         }
         decision
@@ -186,19 +215,21 @@ impl Round<'_> {
         };
         let old = spot.pods.last().filter(|pod| !pod.deleting() && !self.is_present(pod));
         let old = old.filter(|pod| is_completed(self.revision_of(pod)));
-        let before = |pod: &Pod| {
-            let has_started = pod.ready_since.is_some_and(|since| self.ctx.now.ms_since(since) >= STEP_MS);
-            let health = self.health(pod);
-            let excuse = match pod.doubt {
-                Some(Doubt::NotListening) if has_started => Some(Excuse::NotListening),
-                Some(Doubt::ClientsGiveUp) => Some(Excuse::ClientsGiveUp),
-                // Nothing shows that the ports of the new Pod are meant to be open.
-                _ if health == Health::Down || pod.servers < self.set.servers => Some(Excuse::NotListening),
-                _ => None,
-            };
-            (health, excuse)
+        pods::ailments(stored, spot.name, old.map(|pod| self.faults(pod)))
+    }
+
+    /// Returns what is wrong with a Pod that is about to be replaced.
+    pub(super) fn faults(&self, pod: &Pod) -> (Health, Option<Excuse>) {
+        let has_started = pod.ready_since.is_some_and(|since| self.ctx.now.ms_since(since) >= STEP_MS);
+        let health = self.health(pod);
+        let excuse = match pod.doubt {
+            Some(Doubt::NotListening) if has_started => Some(Excuse::NotListening),
+            Some(Doubt::ClientsGiveUp) => Some(Excuse::ClientsGiveUp),
+            // Nothing shows that the ports of the new Pod are meant to be open.
+            _ if health == Health::Down || pod.servers < self.set.servers => Some(Excuse::NotListening),
+            _ => None,
         };
-        pods::ailments(stored, spot.name, old.map(|pod| before(pod)))
+        (health, excuse)
     }
 
     /// Decides whether a node belongs in [`Status::failing`].
@@ -230,37 +261,46 @@ impl Round<'_> {
         }
     }
 
-    fn progress(&self, spot: &Spot<'_>, node: &Node, activity: Activity, is_stable: bool, stored: &Record) -> Progress {
+    /// Returns the progress of a node whose Pod has what a rollout wants.
+    fn judge(&self, spot: &Spot<'_>, node: &Node, new: &Pod, activity: Activity, trial: Trial<'_>) -> Progress {
+        let Trial { record: stored, is_stable, timeout_ms } = trial;
         let resumed_at = Time::default() + stored.attempt;
+        let serves = !new.deleting() && (self.is_available(new) || (spot.is_offline && is_unconfirmed(new)));
+        // A crash in the past says little once the template is stable, or an administrator has resumed since.
+        // Timestamps are rounded down to seconds.
+        let has_recovered = new.created + 1_000 < resumed_at && new.ready_since < Some(resumed_at);
+        let is_past = serves && (is_stable || has_recovered);
+        let crash = failure(new);
+        let is_late = !new.ready() && !is_unconfirmed(new) && self.ctx.now >= new.created + timeout_ms;
+        let is_still_down = is_late && pods::before(stored, spot.name) == Health::Down;
+        let health = match activity {
+            _ if crash.is_some() && (!is_past || activity == Activity::Recovering) => Health::Down,
+            _ if new.is_failing => Health::Failing,
+            Activity::Stopped => Health::Good,
+            _ if is_still_down => Health::Down,
+            _ => self.health(new),
+        };
+        // A doubt counts against a revision that is on trial, unless the old Pod had it too.
+        let is_new =
+            |doubt, excuse| new.doubt == Some(doubt) && !is_stable && !pods::is_excused(stored, spot.name, excuse);
+        let slowness = || is_new(Doubt::ClientsGiveUp, Excuse::ClientsGiveUp).then(|| giving_up(new)).flatten();
+        let progress = match crash.filter(|_| !is_past).or_else(|| failing_work(new)).or_else(slowness) {
+            Some(cause) => Progress::Failed(cause),
+            None if serves && !is_new(Doubt::NotListening, Excuse::NotListening) => Progress::Updated,
+            None if spot.is_offline && new.created > node.ready_changed => Progress::Preparing,
+            None => Progress::Starting,
+        };
+        pods::compare(stored, spot.name, activity, health, progress)
+    }
+
+    fn progress(&self, spot: &Spot<'_>, node: &Node, activity: Activity, trial: Trial<'_>) -> Progress {
         if let Some(new) = spot.pods.iter().rev().find(|pod| self.is_present(pod)) {
-            let serves = !new.deleting() && (self.is_available(new) || (spot.is_offline && is_unconfirmed(new)));
-            // A crash in the past says little once the template is stable, or an administrator has resumed since.
-            // Timestamps are rounded down to seconds.
-            let has_recovered = new.created + 1_000 < resumed_at && new.ready_since < Some(resumed_at);
-            let is_past = serves && (is_stable || has_recovered);
-            let crash = failure(new);
-            let health = match activity {
-                _ if crash.is_some() && (!is_past || activity == Activity::Recovering) => Health::Down,
-                _ if new.is_failing => Health::Failing,
-                Activity::Stopped => Health::Good,
-                _ => self.health(new),
-            };
-            // A doubt counts against a revision that is on trial, unless the old Pod had it too.
-            let is_new =
-                |doubt, excuse| new.doubt == Some(doubt) && !is_stable && !pods::is_excused(stored, spot.name, excuse);
-            let slowness = || is_new(Doubt::ClientsGiveUp, Excuse::ClientsGiveUp).then(|| giving_up(new)).flatten();
-            let progress = match crash.filter(|_| !is_past).or_else(|| failing_work(new)).or_else(slowness) {
-                Some(cause) => Progress::Failed(cause),
-                None if serves && !is_new(Doubt::NotListening, Excuse::NotListening) => Progress::Updated,
-                None if spot.is_offline && new.created > node.ready_changed => Progress::Preparing,
-                None => Progress::Starting,
-            };
-            return pods::compare(stored, spot.name, activity, health, progress);
+            return self.judge(spot, node, new, activity, trial);
         }
         let is_fetching =
             spot.requests.iter().any(|pod| pod.label(PREFETCH) == Some(self.hash) && pod.phase != Phase::Succeeded);
         match spot.fit {
-            Fit::Starts if spot.pods.is_empty() && is_stable => Progress::Starting,
+            Fit::Starts if spot.pods.is_empty() && trial.is_stable => Progress::Starting,
             Fit::Stays | Fit::Never if spot.pods.is_empty() => Progress::Exempt,
             Fit::Stays if self.set.max_surge(self.desired) > 0 => {
                 Progress::Skipped("a taint keeps new Pods off it".to_owned())
