@@ -49,7 +49,7 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let record = stored.map_or(Tree::Null, |stored| stored.tree());
     let sessions = mqtt::listed(&record);
     let Some(node) = ctx.cache.named::<Node>(&key.name) else {
-        if let Some(stored) = stored.filter(|it| !it.index.deleting && record_is_spent(&record, &sessions)) {
+        if let Some(stored) = stored.filter(|it| !it.index.deleting && is_spent(&record, &key.name, &sessions)) {
             plan.write(delete(stored, Propagation::Background));
         }
         return plan;
@@ -78,9 +78,11 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     plan
 }
 
-/// A ConfigMap without the annotation only has the name of a record.
-fn record_is_spent(record: &Tree, sessions: &[Session]) -> bool {
-    meta::annotation(record, SESSIONS).is_some() && sessions.iter().all(|session| session.is_settled(record))
+/// Whether the record of a deleted node can go. The end of a session that moves between nodes must stay known, because
+/// their records have its earlier state. A ConfigMap without the annotation only has the name of a record.
+fn is_spent(record: &Tree, node: &str, sessions: &[Session]) -> bool {
+    let is_over = |session: &Session| session.is_settled(record) && mqtt::is_of_node(&session.id, node);
+    meta::annotation(record, SESSIONS).is_some() && sessions.iter().all(is_over)
 }
 
 /// Adds a Node's report to its record, or removes the report once the record has it. A session that the node no longer
