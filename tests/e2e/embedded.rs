@@ -1,9 +1,11 @@
 //! Tests `samples/embedded-node`: a device's program that embeds a node, and a Pod that controls the device even while
 //! the control plane is down.
 
-#[allow(clippy::print_stdout, reason = "the sample reports its state")]
+mod firmware;
+#[allow(clippy::print_stdout, unreachable_pub, reason = "the sample is a program")]
 #[path = "../../samples/embedded-node/src/main.rs"]
 mod greenhouse;
+mod lifetime;
 
 use crate::harness::eventually;
 use crate::members::Member;
@@ -22,6 +24,11 @@ fn device() {
     if std::env::var_os(DEVICE).is_some() {
         greenhouse::main().unwrap();
     }
+}
+
+/// Returns thresholds that a nearly full test machine stays above.
+fn lenient_eviction() -> dhow_node::Thresholds {
+    dhow_node::Thresholds::parse("memory.available<1Mi,nodefs.available<1Mi").unwrap()
 }
 
 fn start(url: &str, token: &str, device: &Path) -> (Process, Lines) {
@@ -68,7 +75,7 @@ fn a_device_waits_for_its_first_join_and_then_restarts_offline() {
     set_temperature("28.0");
     holds("window", b"80");
 
-    device.signal(libc::SIGINT).unwrap();
+    device.signal(libc::SIGTERM).unwrap();
     assert!(device.wait_in_time().unwrap().success());
     fs::remove_file(greenhouse.join("irrigation")).unwrap();
     set_temperature("23.0");

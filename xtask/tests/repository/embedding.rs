@@ -31,7 +31,7 @@ const FEATURES: [(&str, &str); 5] = [
         "cranelift-bitset/* cranelift-codegen/* cranelift-entity/* pulley-interpreter/* regalloc2/* wasmtime*",
     ),
     (
-        "Quinn builds only with a provider of rustls. docs/reference/hardware.md tells what a program with another must do",
+        "Quinn builds only with a provider of rustls. docs/reference/embedding.md tells what a program with another must do",
         "rustls/ring tokio-postgres-rustls/ring tokio-rustls/ring",
     ),
 ];

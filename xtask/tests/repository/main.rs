@@ -7,5 +7,6 @@ mod embedding;
 mod features;
 mod layers;
 mod modules;
+mod node_api;
 mod schema;
 mod threat_model;
