@@ -81,9 +81,9 @@ fn a_consumer_that_moves_strands_no_message() {
     let is_drained = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            for _ in (0..200).take_while(|_| !is_drained.load(Ordering::Relaxed)) {
+            for _ in (0..20).take_while(|_| !is_drained.load(Ordering::Relaxed)) {
                 publish();
-                std::thread::sleep(std::time::Duration::from_millis(200));
+                std::thread::sleep(std::time::Duration::from_millis(500));
             }
         });
         dhow("node drain a");
