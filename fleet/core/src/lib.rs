@@ -8,6 +8,7 @@
 //! * A revision leaves the first wave only after it has run there. A node updates only after its permission is
 //!   stored, and until then a DaemonSet gives it the stable template (`waves/`).
 
+pub mod restore;
 pub mod update;
 mod version;
 pub mod waves;

@@ -19,8 +19,8 @@ pub(crate) enum Source {
     Unknown,
     /// The node has no site.
     Watches,
-    /// The content of the feed, by resource.
-    Feed(BTreeMap<String, Collection>),
+    /// The content of the feed, by resource, and the generation of the cluster that has sent it.
+    Feed(BTreeMap<String, Collection>, u64),
 }
 
 /// Creates watches of cluster-wide collections.
@@ -65,7 +65,7 @@ impl Feed {
     }
 }
 
-/// The events of one collection. It restarts with a whole list when the source changes.
+/// The events of one collection. It restarts with a whole list when the source or the generation changes.
 pub(crate) struct Watch<T> {
     feed: Feed,
     source: watch::Receiver<Source>,
@@ -74,7 +74,7 @@ pub(crate) struct Watch<T> {
     page: Option<usize>,
     watcher: Option<Watcher<T>>,
     /// The state of the feed that the events so far have led to.
-    shown: Option<Collection>,
+    shown: Option<(Collection, u64)>,
     ready: VecDeque<Event<T>>,
 }
 
@@ -104,10 +104,12 @@ impl<T: DeserializeOwned> Watch<T> {
             match source {
                 _ if !self.ready.is_empty() => {}
                 Source::Unknown => {}
-                Source::Feed(mut collections) => {
+                Source::Feed(mut collections, generation) => {
                     self.watcher = None;
                     let now = collections.remove(plural_of(&self.path)).unwrap_or_default();
-                    self.ready = events(self.shown.replace(now.clone()), &now);
+                    let before =
+                        self.shown.replace((now.clone(), generation)).filter(|(_, shown)| *shown == generation);
+                    self.ready = events(before.map(|(objects, _)| objects), &now);
                 }
                 Source::Watches => {
                     self.shown = None;

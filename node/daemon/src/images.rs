@@ -141,7 +141,9 @@ impl Images {
         let namespace = pod.metadata.namespace.clone().unwrap_or_default();
         self.access.check(&namespace, name).await.map_err(PullFault::Failed)?;
         // A node without its control nodes has no secrets to show, and pods go on with what they had.
-        let is_offline = objects.is_offline() || objects.is_disconnected() && !images_of(pod).is_empty();
+        // A restored registry may lack the images of a kept Pod.
+        let is_kept = objects.last_known().keeps(pod.metadata.uid.as_deref().unwrap_or_default());
+        let is_offline = is_kept || objects.is_offline() || objects.is_disconnected() && !images_of(pod).is_empty();
         let (policy, had) = match policy {
             PullPolicy::Always if is_offline => (PullPolicy::IfNotPresent, images_of(pod)),
             _ if is_offline => (policy, images_of(pod)),

@@ -7,6 +7,7 @@
 //! | `GET /metrics`, `/metrics/{resource,cadvisor,probes,slis}` | the same for Prometheus |
 //! | `GET /checkServer` | `ok`; the agent then checks its API server, because a control node has been lost |
 //! | `GET /refuses/<node>` | `true` if this node refuses all links of that node, otherwise `false` |
+//! | `GET /kept/<ns>/<daemonset>` | the `Evidence` of the Pod that the node has kept since a restore |
 //! | `GET /containerLogs/<ns>/<pod>/<container>?…` | the log, chunked |
 //! | `POST /searchLogs` with a `NodeSearch` | a `NodePage`: the newest matching lines of running and deleted Pods |
 //! | `GET /fault/<ns>/<pod>/<container>` | the last trap of a running handler, or `null` |
@@ -235,6 +236,11 @@ async fn answer(
             }
             (Scope::All(kubelet, _), &Method::GET, ["refuses", node]) => {
                 Ok(Response::new(full(&kubelet.roster.excludes(&NodeName::new(*node)).await.to_string())))
+            }
+            (Scope::All(kubelet, _), &Method::GET, ["kept", namespace, set]) => {
+                let evidence =
+                    kubelet.containers.last_known.evidence(namespace, set).ok_or_else(|| no_such_path(&path));
+                evidence.map(|evidence| typed("application/json", &serde_json::json!(evidence).to_string()))
             }
             (Scope::All(kubelet, _), &Method::POST, _) if path == NODE_SEARCH_PATH => {
                 search_logs(kubelet, request.into_body()).await

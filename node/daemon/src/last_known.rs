@@ -6,9 +6,10 @@
 //! |---|---|
 //! | `range` | the Pod ranges. Without them, as after a revocation, the node does not start offline |
 //! | `pod/<uid>`, `initialized/<uid>` | a Pod; a mark that its init containers have completed |
-//! | `object/<namespace><path>`, `secret/<namespace>/<name>` | a source of volumes or variables; `null` if it does not exist |
+//! | `object/<namespace><path>`, `secret/<namespace>/<name>` | a source of volumes or variables, or a template; `null` if it does not exist |
 //! | `route/`, `route-configmap/`, `route-secret/` | Ingresses, Gateways and what they refer to |
 //! | `workload/<hash>` | a Pod of another node, as a control node has confirmed it |
+//! | `kept` | the Pods, volumes and Services that a restored cluster lacks |
 //! | `event/<name>` | an Event that could not be sent |
 //! | `service/`, `slice/`, `namespace/`, `networkpolicy/`, `node/` | the network's tables |
 //!
@@ -16,6 +17,7 @@
 
 pub(crate) mod contact;
 pub(crate) mod journal;
+pub(crate) mod kept;
 pub(crate) mod secret_key;
 pub(crate) mod sources;
 
@@ -103,6 +105,7 @@ pub(crate) struct LastKnown {
     hurry: Notify,
     has_earlier_state: bool,
     contact: watch::Sender<Contact>,
+    kept: watch::Sender<kept::Kept>,
     /// The readiness of this node's Pods, which corrects the saved EndpointSlices.
     pub(crate) ready: watch::Sender<View>,
 }
@@ -137,8 +140,10 @@ impl LastKnown {
             writing: Mutex::default(),
             hurry: Notify::new(),
             contact: watch::Sender::default(),
+            kept: watch::Sender::default(),
             ready: watch::Sender::default(),
         };
+        this.kept.send_replace(this.object(kept::KEY).unwrap_or_default());
         for prefix in [SECRETS, ROUTE_SECRETS] {
             this.retain(prefix, |key| this.object::<Tree>(key).is_some());
         }

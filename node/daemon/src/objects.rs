@@ -47,6 +47,10 @@ impl ObjectReader {
         self.last_known.is_offline()
     }
 
+    pub(crate) fn last_known(&self) -> &LastKnown {
+        &self.last_known
+    }
+
     /// Returns whether the node is offline, or has lost its links to all control nodes.
     pub(crate) fn is_disconnected(&self) -> bool {
         self.last_known.is_disconnected()
@@ -115,6 +119,9 @@ impl ObjectReader {
 
     /// Returns an object from the API server, or the saved one on a disconnected node; `null` if it does not exist.
     async fn read(&self, source: Source, namespace: &str, name: &str) -> Result<Tree, String> {
+        if let Some(kept) = self.last_known.kept_source(&source.key(namespace, name)) {
+            return Ok(kept);
+        }
         let saved = self.is_disconnected().then(|| self.last_known.object(&source.key(namespace, name))).flatten();
         let mut request = std::pin::pin!(self.ask(source, namespace, name));
         let response = match saved {
@@ -140,7 +147,12 @@ impl ObjectReader {
 
     async fn ask(&self, source: Source, namespace: &str, name: &str) -> Result<Tree, ClientError> {
         let _permit = self.reads.wait(namespace).await;
-        let tree = match self.client.get(&source.path(namespace, name)).await {
+        let response = self.client.get(&source.path(namespace, name)).await;
+        self.last_known.notice(*self.client.generation().borrow());
+        if let Some(kept) = self.last_known.kept_source(&source.key(namespace, name)) {
+            return Ok(kept);
+        }
+        let tree = match response {
             Ok(tree) if matches!(source, Source::Claim | Source::Volume) => tree,
             Ok(tree) => content(Some(&tree)),
             Err(err) if err.is(404) => Tree::Null,

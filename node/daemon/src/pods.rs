@@ -1,11 +1,12 @@
 //! Runs the Pods of this node.
 //!
 //! `runner` is the main loop. It hands the agent's actions to `set_up`, `api` and the module `containers`. `refresh`
-//! keeps the volumes of running Pods up to date.
+//! keeps the volumes of running Pods up to date. `keeper` keeps Pods running that a restored cluster lacks.
 
 mod api;
 mod clock;
 mod host_ports;
+mod keeper;
 pub(crate) mod refresh;
 pub(crate) mod runner;
 pub(crate) mod set_up;
@@ -44,6 +45,8 @@ pub(crate) struct Pods {
     pub(crate) duties: dhow_tasks::Duties,
     /// The Node's Pod ranges, joined by commas.
     pub(crate) pod_cidrs: watch::Receiver<Option<String>>,
+    /// The annotations of the Node; `None` until a control node has sent them.
+    pub(crate) node_annotations: watch::Receiver<Option<dhow_api::Tree>>,
     pub(crate) set_up: SandboxSetUp,
     pub(crate) containers: Arc<Containers>,
     pub(crate) eviction: Arc<Monitor>,

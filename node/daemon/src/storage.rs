@@ -43,6 +43,7 @@ pub(crate) struct Storage {
     pub(crate) client: Client,
     pub(crate) feed: Feed,
     pub(crate) layout: Layout,
+    pub(crate) last_known: Arc<crate::last_known::LastKnown>,
     pub(crate) engine: Engine,
     pub(crate) sandboxes: Arc<Sandboxes>,
 }

@@ -23,6 +23,7 @@ pub(crate) mod certificates;
 pub(crate) mod claim;
 pub(crate) mod container_files;
 pub(crate) mod features;
+mod former;
 pub(crate) mod gates;
 pub(crate) mod host_path;
 pub(crate) mod identity;

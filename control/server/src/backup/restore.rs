@@ -44,7 +44,7 @@ pub struct Restored {
     pub damaged_volumes: Vec<(VolumeName, DamagedFiles)>,
     /// The damaged parts that were left out.
     pub damage: Vec<String>,
-    /// Lines that say who has access, and which revocations may be undone.
+    /// Lines that say who has access, which revocations may be undone, and what devices keep.
     pub access: Vec<String>,
     /// The name of each control node that had a configuration file, and its keys without secrets.
     pub options: Vec<(String, String)>,
@@ -180,7 +180,8 @@ impl Staged {
             SnapshotError::Read(io::Error::other(why))
         })?;
         let ranges = Ranges::among(&state.objects);
-        let access = super::admitted::describe(&state.objects);
+        let mut access = super::admitted::describe(&state.objects);
+        access.extend(objects::describe_devices(&state.objects));
         let maps =
             state.objects.iter().filter(|it| &*it.key.resource == "configmaps" && &*it.key.namespace == "kube-system");
         let options = maps.filter_map(|it| {

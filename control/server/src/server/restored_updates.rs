@@ -1,6 +1,7 @@
 //! Pauses rollouts in waves after a restore or a recovery. They can name a revision that the nodes have left since.
 
 use dhow_api::{Tree, meta};
+use dhow_fleet::restore::{DISCARD, KEPT};
 use dhow_fleet::waves::{self, OWNER, RESOURCE};
 use dhow_fleet::{REQUEST_ANNOTATION, RESTART_ANNOTATION};
 use dhow_state::{Expect, Op, State, Txn};
@@ -28,7 +29,8 @@ fn changed(resource: &str, old: &Tree, now: Time) -> Option<Tree> {
     }
     let mut tree = old.clone();
     if let Some(Tree::Object(annotations)) = meta::at_mut(&mut tree, "metadata.annotations") {
-        annotations.retain(|key, _| ![OWNER, REQUEST_ANNOTATION, RESTART_ANNOTATION].contains(&key.as_str()));
+        annotations
+            .retain(|key, _| ![OWNER, REQUEST_ANNOTATION, RESTART_ANNOTATION, DISCARD, KEPT].contains(&key.as_str()));
     }
     (tree != *old).then_some(tree)
 }

@@ -147,13 +147,15 @@ pub fn restored(object: &Tree, now: Time) -> Option<Tree> {
     if meta::at(object, "spec.template").is_none() {
         status.inspect(|status| meta::set(&mut changed, "status.record", json!(status.record.restored(now))));
     } else {
-        let mut status = status.filter(|status| status.phase != Phase::Complete)?;
+        let is_unfinished = |status: &Status| status.phase != Phase::Complete;
+        let mut status = status.filter(|status| is_unfinished(status) || status.changes.values().any(is_unfinished))?;
+        status.changes.clear();
         // Nodes outside the waves need a stable template.
         status.record = Record { completed: status.record.completed.clone(), ..status.record.restored(now) };
         let conditions = meta::at_mut(&mut changed, "status.conditions")?.as_array_mut()?;
         conditions.iter_mut().find(|it| it["type"] == RECORD_CONDITION)?["message"] = json!(status).to_string().into();
     }
-    remove(&mut changed, &[APPROVED, UNDONE]);
+    remove(&mut changed, &[APPROVED, UNDONE, SETTINGS_APPROVED, SETTINGS_RESUMED, SETTINGS_UNDONE]);
     [PAUSED, RESTORED].into_iter().for_each(|key| meta::set_annotation(&mut changed, key, "true"));
     Some(changed)
 }

@@ -4,8 +4,13 @@ use dhow_agent::env::{self, References};
 use dhow_agent::k8s::{PersistentVolumeClaim, Pod};
 use dhow_agent::volumes::{self, api_access};
 use dhow_client::resource_path;
+use dhow_fleet::restore::REVISION_HASH;
 
+use super::kept::daemon_set_of;
 use super::{LastKnown, OBJECTS, SECRETS};
+
+/// The part of a DaemonSet's name that its controller puts in the name of a ControllerRevision.
+const OWNER_NAME_MAX: usize = 223;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Source {
@@ -15,6 +20,8 @@ pub(crate) enum Source {
     PullSecret,
     Claim,
     Volume,
+    /// The template of a DaemonSet's Pod, from its ControllerRevision.
+    Template,
 }
 
 impl Source {
@@ -24,11 +31,13 @@ impl Source {
             Self::Secret | Self::PullSecret => "secrets",
             Self::Claim => "persistentvolumeclaims",
             Self::Volume => "persistentvolumes",
+            Self::Template => "controllerrevisions",
         }
     }
 
     pub(crate) fn path(self, namespace: &str, name: &str) -> String {
-        resource_path("", "v1", self.plural(), (self != Self::Volume).then_some(namespace), Some(name))
+        let group = if self == Self::Template { "apps" } else { "" };
+        resource_path(group, "v1", self.plural(), (self != Self::Volume).then_some(namespace), Some(name))
     }
 
     /// Returns the object's key in the saved state.
@@ -45,7 +54,7 @@ pub(crate) fn keys_of(pod: &Pod, saved: &LastKnown) -> Vec<String> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let containers = pod.spec.iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers));
     let of_volumes = [volumes::references(pod), volumes::references(&api_access::alone(pod))];
-    let mut keys = Vec::new();
+    let mut keys = Vec::from_iter(revision_name(pod).map(|name| Source::Template.key(namespace, &name)));
     for References { config_maps, secrets, claims, .. } in containers.map(env::references).chain(of_volumes) {
         keys.extend(config_maps.iter().map(|name| Source::ConfigMap.key(namespace, name)));
         keys.extend(secrets.iter().map(|name| Source::Secret.key(namespace, name)));
@@ -56,6 +65,13 @@ pub(crate) fn keys_of(pod: &Pod, saved: &LastKnown) -> Vec<String> {
         }
     }
     keys
+}
+
+/// Returns the name of the ControllerRevision of a DaemonSet's Pod.
+pub(crate) fn revision_name(pod: &Pod) -> Option<String> {
+    let (_, set) = daemon_set_of(pod)?;
+    let hash = pod.metadata.labels.as_ref()?.get(REVISION_HASH)?;
+    Some(dhow_api::meta::derived_name(set.get(..OWNER_NAME_MAX).unwrap_or(set), &format!("-{hash}")))
 }
 
 pub(crate) fn volume_name(claim: &PersistentVolumeClaim) -> Option<&str> {

@@ -19,9 +19,9 @@ const WRITING: &str = "updating a Pod's status";
 pub(crate) async fn write_statuses(
     client: &Client,
     duties: &Duties,
-    news: Vec<(PodRef, String)>,
+    news: &[(PodRef, String)],
 ) -> Vec<(PodRef, Written)> {
-    let (mut news, mut told) = (news.into_iter().peekable(), Vec::new());
+    let (mut news, mut told) = (news.iter().peekable(), Vec::new());
     while news.peek().is_some() {
         let (mut pods, mut body) = (Vec::new(), String::new());
         while body.len() < STATUSES_BYTES
@@ -30,7 +30,7 @@ pub(crate) async fn write_statuses(
             let [namespace, name, uid] = [&*pod.namespace, &*pod.name, pod.uid.as_str()].map(Tree::from);
             body.push(if body.is_empty() { '[' } else { ',' });
             body.push_str(&format!(r#"{{"namespace":{namespace},"name":{name},"uid":{uid},"status":{status}}}"#));
-            pods.push(pod);
+            pods.push(pod.clone());
         }
         body.push(']');
         let body = Bytes::from(body);

@@ -273,9 +273,16 @@ impl Refresher {
             self.forget(&uid);
         }
         self.parts.mounter.tokens.keep(|uid| self.parts.sandboxes.with(uid, |_| ()).is_some());
+        // The cluster may refuse the sources of a kept Pod, and each attempt costs traffic.
+        let is_kept = |uid: &Uid| self.parts.last_known.keeps(uid.as_str());
+        for watched in self.sources.values_mut().filter(|watched| watched.pods.iter().all(is_kept)) {
+            watched.task.take().inspect(AbortHandle::abort);
+        }
         for uid in changeable {
             self.pod(&uid);
-            if self.pods.get(&uid).is_some_and(|known| self.needs_a_look(&uid, known)) {
+            let Some(known) = self.pods.get(&uid).filter(|known| self.needs_a_look(&uid, known)) else { continue };
+            if !self.parts.last_known.keeps(uid.as_str()) {
+                known.sources.clone().iter().for_each(|source| self.watch(source, &uid));
                 self.refresh(&uid, Fault::Told);
             }
         }
@@ -305,9 +312,10 @@ impl Refresher {
         let pod = granted(&pod);
         // A watch can resume before the node counts as connected, and its change is not in the saved objects.
         let may_be_outdated = self.parts.mounter.objects.is_disconnected();
+        let was_kept = self.parts.last_known.keeps(uid.as_str());
         let result = set_up::refresh(&self.parts.mounter, uid, &pod, ips, volumes).await;
         if let Some(known) = self.pods.get_mut(uid) {
-            known.stale = result.is_err() || may_be_outdated;
+            known.stale = result.is_err() || may_be_outdated || was_kept || self.parts.last_known.keeps(uid.as_str());
         }
         if let (Err(message), Fault::Told) = (result, fault) {
             self.parts.events.record(warning(&pod, uid, "FailedMount", message));

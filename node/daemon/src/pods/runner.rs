@@ -18,7 +18,7 @@ use dhow_agent::eviction::empty_dir_names;
 use dhow_agent::exits::{self, SavedExit};
 use dhow_agent::ipam::Ipam;
 use dhow_agent::k8s::Pod;
-use dhow_agent::{Agent, ContainerRef, In, InitResults, Out, PodRef};
+use dhow_agent::{Agent, ContainerRef, In, InitResults, Out, PodRef, Written};
 use dhow_client::Event;
 use dhow_runtime_contract::Exit;
 use dhow_tasks::{Shares, Stop, boxed};
@@ -30,6 +30,7 @@ use tokio::time::sleep_until;
 
 use crate::compact_pod::CompactPod;
 use crate::containers::hooks::{self, Hook};
+use crate::containers::mqtt_home::sessions::{begin_departure, follow_departure};
 use crate::containers::probes::{self, ProbeRequest};
 use crate::containers::start::{Attempt, Exits, StartRequest, finish, pull, run_container};
 use crate::containers::{limit_files, saved_exits};
@@ -38,6 +39,7 @@ use crate::housekeeping::eviction;
 use crate::layout;
 use crate::panics::catch_panic;
 use crate::pods::clock::PodClock;
+use crate::pods::keeper::{Keeper, Write};
 use crate::pods::set_up_queue::SetUpQueue;
 use crate::pods::{Pods, api};
 use crate::sandbox::usage;
@@ -109,6 +111,7 @@ pub(crate) struct Runner {
     begun: BTreeMap<ContainerRef, oneshot::Sender<()>>,
     /// Statuses that wait to be told, one a pod at most.
     news: Vec<(PodRef, String)>,
+    keeper: mpsc::UnboundedSender<Write>,
     clock: PodClock,
     listed: bool,
     /// Set once the saved Pods have been started.
@@ -142,9 +145,12 @@ pub(crate) async fn keep_running(pods: Arc<Pods>, mut ipam: Ipam, stop: Stop) {
     while !stop.is_stopped() {
         let mut work = JoinSet::new();
         #[expect(clippy::disallowed_methods, reason = "it buffers one ordered watch, and drops nothing")]
-        let (events, changes) = mpsc::channel(PODS_QUEUE_MAX);
+        let [(events, stored), (passed, changes)] = [(); 2].map(|()| mpsc::channel(PODS_QUEUE_MAX));
+        #[expect(clippy::disallowed_methods, reason = "only the few kept Pods write to it")]
+        let (keeper, writes) = mpsc::unbounded_channel();
+        work.spawn(boxed(Keeper::new(pods.clone()).run(stored, writes, passed, stop.clone())));
         work.spawn(boxed(watch_pods(pods.feed.clone(), pods.location.node.clone(), events, stop.clone())));
-        let runner = Runner::new(pods.clone(), ipam.clone());
+        let runner = Runner::new(pods.clone(), ipam.clone(), keeper);
 
         work.spawn(boxed(eviction::run(
             pods.eviction.clone(),
@@ -213,7 +219,7 @@ enum Woken {
 }
 
 impl Runner {
-    pub(crate) fn new(pods: Arc<Pods>, ipam: Ipam) -> Self {
+    fn new(pods: Arc<Pods>, ipam: Ipam, keeper: mpsc::UnboundedSender<Write>) -> Self {
         #[expect(clippy::disallowed_methods, reason = "the loop drains it without waiting for any Pod")]
         let (answers, inbox) = mpsc::channel(ANSWERS_MAX);
         let agent = Agent::new(dhow_agent::Config {
@@ -245,6 +251,7 @@ impl Runner {
             set_ups: SetUpQueue::default(),
             begun: BTreeMap::new(),
             news: Vec::new(),
+            keeper,
             clock: PodClock::new(),
             listed: false,
             has_saved_pods: false,
@@ -457,6 +464,7 @@ impl Runner {
     fn pod(&mut self, mut pod: Arc<Pod>, out: &mut Vec<Out>) {
         let Some(uid) = uid_of(&pod) else { return };
         self.pods.sandboxes.put_object(&uid, &pod);
+        follow_departure(&self.pods.sandboxes, &uid, &pod);
         self.pods.set_up.update(&uid, &pod);
         self.pods.last_known.put_pod(uid.as_str(), &pod);
         self.pods.logs.exporter.iter().for_each(|exporter| exporter.update(&uid, &pod));
@@ -558,7 +566,11 @@ impl Runner {
                     if has_failed_probe {
                         running.container.mark_unresponsive();
                     }
-                    running.container.stop(Duration::from_millis(grace_ms));
+                    let grace = Duration::from_millis(grace_ms);
+                    if let Some(pod) = pods.sandboxes.object(&at.uid) {
+                        begin_departure(&pod, &running.container, grace);
+                    }
+                    running.container.stop(grace);
                 }
             }
             Out::Resize { at, attempt, bounds, pod_limits } => {
@@ -596,6 +608,11 @@ impl Runner {
                 self.leave(async move { Some(pods.set_up.tear_down(pod, object, keep).await) });
             }
             Out::WriteStatus { pod, status } => self.news.push((pod, status)),
+            Out::DeletePod(pod) if pods.last_known.keeps(pod.uid.as_str()) => {
+                // The keeper ends only when the node stops.
+                let _stopping = self.keeper.send(Write::Deleted(pod.uid.clone()));
+                return Some(In::Deleted { uid: pod.uid, outcome: Written::Ok });
+            }
             Out::DeletePod(pod) => {
                 self.leave(async move {
                     let _permit = limits.writes.wait(&pod.namespace).await;
@@ -612,10 +629,17 @@ impl Runner {
         while !self.news.is_empty()
             && let Ok(permit) = self.limits.tellings.clone().try_acquire_owned()
         {
-            let news = self.news.drain(..self.news.len().min(STATUSES_MAX)).collect();
+            let news: Vec<_> = self.news.drain(..self.news.len().min(STATUSES_MAX)).collect();
             let (pods, answers) = (self.pods.clone(), self.answers.clone());
+            let keeper = self.keeper.clone();
             self.leave(async move {
-                for (pod, outcome) in api::write_statuses(&pods.client, &pods.duties, news).await {
+                let outcomes = api::write_statuses(&pods.client, &pods.duties, &news).await;
+                pods.last_known.notice(*pods.client.generation().borrow());
+                for ((pod, mut outcome), (_, status)) in outcomes.into_iter().zip(news) {
+                    if matches!(outcome, Written::Gone) && pods.last_known.keeps(pod.uid.as_str()) {
+                        let _stopping = keeper.send(Write::Status(pod.uid.clone(), status));
+                        outcome = Written::Ok;
+                    }
                     // Without a loop nobody waits for the answer.
                     let _ = answers.send(In::StatusWritten { uid: pod.uid, outcome }).await;
                 }

@@ -128,6 +128,7 @@ async fn report_orphans(storage: &Storage) {
     let entries = [&root, &copies].into_iter().flat_map(std::fs::read_dir).flatten().flatten();
     let is_known = |entry: &std::fs::DirEntry| {
         entry.file_name().as_encoded_bytes().starts_with(b".")
+            || storage.last_known.is_former_volume(&entry.file_name().to_string_lossy())
             || storage.volume_sizes.read().contains_key(&root.join(entry.file_name()))
     };
     let name = |entry: std::fs::DirEntry| Some(entry.path().strip_prefix(&root).ok()?.display().to_string());

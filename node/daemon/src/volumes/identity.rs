@@ -65,7 +65,6 @@ pub(crate) fn check(dir: &Path) -> io::Result<Identity> {
 
 /// Makes the directory that `rename` puts in place the volume's own. The checks of a waiting Pod are held up meanwhile:
 /// one of them would record the directory as missing, and the next would refuse it.
-#[cfg(any(feature = "replication", test))]
 pub(crate) fn install<T, E: From<io::Error>>(dir: &Path, rename: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
     let _lock = Lock::acquire(dir);
     forget(dir)?;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use dhow_agent::k8s::Pod;
-use dhow_agent::volumes::{self, MountPlan, SharedVolume, VolumeContent, VolumePlan};
+use dhow_agent::volumes::{self, MountPlan, SharedVolume, TokenRequest, VolumeContent, VolumePlan};
 use dhow_image::Image;
 use dhow_runtime_contract::Mount;
 use dhow_types::{Chain, IpPair, Uid};
@@ -15,7 +15,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::claim::MountedClaim;
 use super::gates::Use;
-use super::{DiskError, VolumeDir, local, mount, open_to_all, remove_if_there, write_files};
+use super::{DiskError, VolumeDir, former, local, mount, open_to_all, remove_if_there, write_files};
 use crate::layout::{AttemptDir, Layout, Removal, in_memory};
 use crate::set_up_memory::Reserved;
 use crate::volumes::host_path::HostPaths;
@@ -169,6 +169,7 @@ pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair)
             images.insert(name.clone(), pulled.map_err(failed)?);
         }
     }
+    Box::pin(former::take_over(mounter, pod, &plans)).await?;
     let node = Disk { layout: mounter.layout.clone(), host_paths: mounter.host_paths.clone() };
     let (uid, unreported, local) = (uid.clone(), local::unreported(&plans), local::volumes(&plans));
     let (size_limits, registry) = (local::size_limits(&plans), mounter.registry.clone());
@@ -252,9 +253,11 @@ pub(crate) async fn make_on_demand(
 async fn plan(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<Plan, String> {
     let references = volumes::references(pod);
     let (mut objects, _sources) = mounter.objects.fetch(namespace(pod), &references, &mounter.memory).await?;
-    objects.tokens = if mounter.objects.is_offline() {
-        // Tokens are never saved. Their files stay empty until the refresh that follows the first contact.
-        references.tokens.into_iter().map(|request| (request, Ok(String::new()))).collect()
+    objects.tokens = if mounter.objects.is_offline() || mounter.objects.last_known().keeps(uid.as_str()) {
+        // Tokens are never saved. Their files stay empty until a control node knows the Pod.
+        let last =
+            |request: TokenRequest| (request.clone(), Ok(mounter.tokens.last(uid, &request).unwrap_or_default()));
+        references.tokens.into_iter().map(last).collect()
     } else {
         mounter.tokens.of(uid, pod, references.tokens).await
     };

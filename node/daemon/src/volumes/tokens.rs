@@ -78,6 +78,11 @@ impl Tokens {
         tokens
     }
 
+    /// Returns the token that a Pod has got last, without a request.
+    pub(crate) fn last(&self, uid: &Uid, wish: &TokenRequest) -> Option<String> {
+        Some(self.lock().get(uid)?.get(wish)?.token.clone())
+    }
+
     /// One of them.
     pub(crate) async fn one(&self, uid: &Uid, pod: &Pod, wish: &TokenRequest) -> Result<String, TokenError> {
         let now = now();

@@ -1,5 +1,6 @@
 //! `dhow fleet`: shows Sites and their rollouts, updates and restarts agents, and steers rollouts in waves.
 
+mod adopt;
 mod status;
 mod update;
 
@@ -47,6 +48,8 @@ enum Action {
     Approve(Target),
     /// Return all Sites to the last completed version now, ignoring waves and windows
     Undo(Target),
+    /// After a restore, take over the template and the ConfigMaps that the devices have kept of a DaemonSet
+    Adopt(adopt::Args),
     /// Restart a node's agent, and with it the node's Pods
     Restart {
         /// The node's name
@@ -65,6 +68,10 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         Action::Status(args) => return status::run(&args, &global.session()?).await,
         Action::Push { dir, key } => return push(&dir, key.as_deref(), global).await,
         Action::Update(args) => return update::run(&args, &global.session()?.client).await,
+        Action::Adopt(args) => {
+            let session = global.session()?;
+            return adopt::run(&args, &parse_rollout(&args.rollout, &session.namespace)?, &session.client).await;
+        }
         Action::Restart { node } => return restart(&checked_name("node", node)?, global).await,
         Action::Pause(target) => (target, Operation::Pause, "paused"),
         Action::Resume(target) => (target, Operation::Resume, "resumed"),

@@ -64,6 +64,8 @@ pub(crate) struct Pod {
     is_unconfirmed: bool,
     /// Whether its node reports that most of its recent work fails.
     pub(crate) is_failing: bool,
+    /// Whether its node runs a Pod from before a restore in its place.
+    pub(crate) is_withheld: bool,
     /// The reason for which its node cannot confirm that clients are served.
     pub(crate) doubt: Option<Doubt>,
     /// Whether its node delays its start until it has optimized code.
@@ -171,6 +173,7 @@ impl Pod {
         let ready = conditions.iter().find(|condition| is(&condition.kind, "Ready") && is(&condition.status, "True"));
         let ready_since = ready.map(|condition| time(&condition.last_transition_time).unwrap_or(created));
         let awaits_code = conditions.iter().any(|it| is(&it.kind, code::CONDITION) && has_reason(it, code::WAITING));
+        let is_withheld = conditions.iter().any(|it| is(&it.kind, dhow_fleet::restore::WITHHELD));
         let is_failing = conditions.iter().any(|it| {
             is(&it.kind, work::CONDITION)
                 && is(&it.status, "True")
@@ -239,6 +242,7 @@ impl Pod {
             ready_since,
             is_unconfirmed,
             is_failing,
+            is_withheld,
             doubt,
             servers,
             awaits_code,

@@ -893,6 +893,14 @@ a volume was restored on a machine that has survived:
   PersistentVolumeClaim: [{metadata: {name: outbox}, spec: {volumeName: pv}, status: *bound}]
   codes: [RestoredInDoubt]
   says: [PersistentVolumeClaim a/outbox, same machine, kubectl annotate pv pv dhow.dev/restored-in-doubt-]
+a device keeps the Pod of a DaemonSet that a restore has lost:
+  Node:
+    - metadata:
+        name: n1
+        annotations: {dhow.dev/kept-pods: '[{"namespace": "a", "daemonSet": "till", "pod": "p", "revision": "r2", "images": ["till:2"]}]'}
+      spec: *range
+  codes: [KeptSinceRestore]
+  says: ["n1: revision r2 (till:2), for which the cluster has no Pod", kubectl annotate node n1 dhow.dev/discard-kept=a/till]
 a local volume stays with its node:
   Node: [{metadata: {name: n1}, spec: *range}]
   PersistentVolume: &local

@@ -7,6 +7,7 @@ use super::{ingress, pods, rbac};
 use crate::request::{ResourceRequest, Verb};
 use crate::view::{Name, View};
 use dhow_api::{Tree, meta, site};
+use dhow_fleet::restore::REVISION_HASH;
 use dhow_routes::gateway::GROUP as GATEWAY_API;
 use dhow_state::{Key, Object};
 use serde::Deserialize;
@@ -28,6 +29,7 @@ pub(super) fn may_read(node: &str, verb: Verb, request: &ResourceRequest, view: 
                 || ingress::may_read_config_map(node, object, stored().as_deref(), view)
         }
         ("", "persistentvolumeclaims" | "serviceaccounts") => is_named(node, resource, object, view),
+        ("apps", "controllerrevisions") if verb == Verb::Get => is_template_on(node, object, view),
         // The node must learn that a request has expired.
         ("certificates.k8s.io", "podcertificaterequests") if verb == Verb::Get => {
             view.get(&Key::new(POD_REQUESTS, object.namespace, object.name)).is_none_or(|it| runs(node, &it))
@@ -85,6 +87,17 @@ impl WorkloadClaim {
 /// Whether a Pod, or a request for its certificate, names the node.
 pub(super) fn runs(node: &str, pod: &Object) -> bool {
     !node.is_empty() && pod.index.field("spec.nodeName") == Some(node)
+}
+
+/// Whether a Pod of the node was made from a DaemonSet's revision. The node saves that for an adoption after a restore.
+fn is_template_on(node: &str, Name { namespace, name }: Name<'_>, view: &dyn View) -> bool {
+    let Some(revision) = view.get(&Key::new("controllerrevisions.apps", namespace, name)) else { return false };
+    let Some(hash) = revision.index.label(REVISION_HASH).filter(|_| !revision.index.owners.is_empty()) else {
+        return false;
+    };
+    pods::any_on(node, Some(namespace), ("revision", name), view, |pod| {
+        pod.index.owners == revision.index.owners && pod.index.label(REVISION_HASH) == Some(hash)
+    })
 }
 
 /// Whether a Pod that is bound to the node refers to the object.

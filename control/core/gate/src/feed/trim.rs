@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dhow_api::feed::{Line, SHARES};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
+use dhow_fleet::restore::{DISCARD, KEPT};
 use dhow_fleet::{REPORT_ANNOTATION, REQUEST_ANNOTATION, RESTART_ANNOTATION};
 use dhow_net_types::claims::PORTS_SINCE;
 use dhow_net_types::{EXTRA_POD_RANGES, INGRESS_NODE_LABEL};
@@ -181,7 +182,7 @@ pub(super) fn node(tree: &Tree) -> (Line, Line) {
     }
     let peer = line("nodes", &kept);
     copy_entries(tree, &mut kept, "metadata.labels", |_| true);
-    for key in [REQUEST_ANNOTATION, RESTART_ANNOTATION, REPORT_ANNOTATION] {
+    for key in [REQUEST_ANNOTATION, RESTART_ANNOTATION, REPORT_ANNOTATION, KEPT, DISCARD] {
         if let Some(value) = meta::annotation(tree, key) {
             meta::set_annotation(&mut kept, key, value);
         }

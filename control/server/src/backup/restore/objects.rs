@@ -2,8 +2,9 @@
 
 use super::awaited::{self, VolumeCopy};
 use crate::backup::file::VolumeName;
-use dhow_api::{Tree, meta};
+use dhow_api::{Tree, meta, site};
 use dhow_controllers::VolumeData;
+use dhow_fleet::restore;
 use dhow_health::claim::{self, Usage};
 use dhow_health::restore::{AWAITED_ANNOTATION, UNCONFIRMED};
 use dhow_replication::{RECORD_ANNOTATION, Record};
@@ -30,6 +31,27 @@ pub(super) fn correct(objects: &mut [Arc<Object>], skipped: &[VolumeName], copie
             *object = Arc::new(corrected.expect("a status or an annotation keeps an object well-formed"));
         }
     }
+}
+
+/// Returns the lines that a restore prints about the devices of Sites.
+pub(super) fn describe_devices(objects: &[Arc<Object>]) -> Vec<String> {
+    let devices = objects.iter().filter(|it| &*it.key.resource == "nodes" && it.index.label(site::LABEL).is_some());
+    let (keeping, earlier): (Vec<_>, Vec<_>) = devices.partition(|node| restore::can_keep(&node.only("status")));
+    let mut lines = Vec::new();
+    if !keeping.is_empty() {
+        lines.push(
+            "the devices of Sites keep their DaemonSets' Pods: `dhow status` will list the differences".to_owned(),
+        );
+    }
+    if !earlier.is_empty() {
+        let names: Vec<&str> = earlier.iter().map(|node| &*node.key.name).collect();
+        lines.push(format!(
+            "warning: these devices had agents of 0.6 or earlier, which return to the backup's versions as soon as they \
+             connect, without waves: {}",
+            names.join(", ")
+        ));
+    }
+    lines
 }
 
 fn unconfirmed_node(mut node: Tree, now: Time) -> Option<Tree> {

@@ -44,7 +44,9 @@ pub(super) async fn open(feeder: &Feeder, mirror: &Mirror) -> Option<Frames> {
     let (mut backoff, mut is_exact, mut has_failed) = (RETRY, false, false);
     let volumes = volumes(feeder).await;
     loop {
-        match feeder.client.frames(PATH, mirror.request(is_exact, &volumes)).await {
+        let response = feeder.client.frames(PATH, mirror.request(is_exact, &volumes)).await;
+        feeder.last_known.notice(*feeder.client.generation().borrow());
+        match response {
             Ok(frames) => return Some(frames),
             Err(err) if err.is(412) && !is_exact => {
                 is_exact = true;
@@ -54,8 +56,13 @@ pub(super) async fn open(feeder: &Feeder, mirror: &Mirror) -> Option<Frames> {
             Err(err) if err.is(404) || err.is(403) || err.is(413) => return None,
             // Only the watches tell a deleted node that its Pods are deleted too.
             Err(err) if err.is(409) => {
-                feeder.derived.standing.send_replace(StoredNodeState::Unknown);
-                return None;
+                if feeder.derived.standing.send_replace(StoredNodeState::Unknown) != StoredNodeState::Unknown {
+                    backoff.reset();
+                }
+                // A node that a restore has lost registers again, and needs its Services meanwhile.
+                if feeder.last_known.kept().borrow().pods.is_empty() {
+                    return None;
+                }
             }
             Err(err) if err.is(400) || err.is(500) => {
                 feeder.switch.duties().note_failure("opening the node's feed", Chain(&err));
@@ -93,28 +100,31 @@ pub(super) async fn follow(feeder: &Feeder, tables: &[Table], mut frames: Frames
     // Nothing watches the policies any more, so no Pod may arrive before the first frame.
     feeder.feed.pause();
     let (mut mirror, mut applied, mut backoff) = (Mirror::default(), Applied::default(), RETRY);
+    let mut kept = feeder.last_known.kept();
     loop {
         let opened = Instant::now();
+        let generation = *feeder.client.generation().borrow();
+        let mut is_current = false;
         loop {
             let frame = tokio::select! {
                 frame = frames.next() => frame,
-                () = sleep(RELEASE_EVERY), if applied.is_holding => {
-                    applied.update(feeder, tables, &mirror);
+                () = sleep(RELEASE_EVERY), if is_current && applied.is_holding => {
+                    applied.update(feeder, tables, &mirror, generation);
+                    continue;
+                }
+                Ok(()) = kept.changed(), if is_current => {
+                    applied.update(feeder, tables, &mirror, generation);
                     continue;
                 }
             };
             match frame.map(|frame| frame.map(|frame| mirror.apply(&frame))) {
-                Ok(Some(Ok(()))) => applied.update(feeder, tables, &mirror),
-                Ok(Some(Err(err))) => {
-                    // The mirror is incomplete until the next frame.
-                    applied.is_holding = false;
-                    break feeder.switch.duties().note_failure("reading the node's feed", err);
-                }
+                Ok(Some(Ok(()))) => applied.update(feeder, tables, &mirror, generation),
+                // The mirror is incomplete until the next frame.
+                Ok(Some(Err(err))) => break feeder.switch.duties().note_failure("reading the node's feed", err),
                 Ok(None) => break,
                 Err(err) => break tracing::debug!(err = %Chain(&err), "the node's feed was interrupted"),
             }
-            // Only now, so that a Pod never starts before its policies and Services are known.
-            feeder.feed.publish(Source::Feed(mirror.collections().clone()));
+            is_current = true;
         }
         if opened.elapsed() > STABLE {
             backoff.reset();
@@ -136,7 +146,8 @@ struct Applied {
 }
 
 impl Applied {
-    fn update(&mut self, feeder: &Feeder, tables: &[Table], mirror: &Mirror) {
+    fn update(&mut self, feeder: &Feeder, tables: &[Table], mirror: &Mirror, generation: u64) {
+        let collections = feeder.last_known.complete(mirror.collections().clone());
         // A Pod that was deleted by force, or while the node was offline, needs its policies until it has ended.
         let scopes: BTreeSet<&str> = mirror.objects(SCOPES).map(|(name, _)| name.as_str()).collect();
         let pods = feeder.sandboxes.known().into_iter().map(|(_, pod)| pod);
@@ -147,17 +158,21 @@ impl Applied {
         for table in tables {
             let plural = plural_of(table.feed.path);
             let before = self.collections.get(plural);
-            let changed =
-                mirror.objects(plural).filter(|(key, json)| before.and_then(|all| all.get(*key)) != Some(*json));
+            let now = collections.get(plural);
+            let changed = now
+                .into_iter()
+                .flat_map(|all| all.iter())
+                .filter(|(key, json)| before.and_then(|all| all.get(*key)) != Some(*json));
             let changed: Vec<Text> =
                 changed.filter_map(|(_, json)| RawValue::from_string(json.to_string()).ok()).collect();
-            let now = mirror.collections().get(plural);
             table.update(feeder, Origin::Feed, &changed, |(namespace, name)| {
                 held.contains(if table.feed.kind == Kind::Namespace { name } else { namespace })
                     || now.is_some_and(|now| now.contains_key(&format!("{namespace}/{name}")))
             });
         }
         workloads::follow(&feeder.last_known, self.collections.get(WORKLOADS), mirror.collections().get(WORKLOADS));
-        self.collections = mirror.collections().clone();
+        self.collections.clone_from(&collections);
+        // Only now, so that a Pod never starts before its policies and Services are known.
+        feeder.feed.publish(Source::Feed(collections, generation));
     }
 }

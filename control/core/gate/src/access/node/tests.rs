@@ -208,3 +208,17 @@ fn a_claim_is_true_only_of_a_pod_that_is_bound_to_the_node() {
         assert_eq!(WorkloadClaim::deserialize(&claim).unwrap().is_true(&state), want, "{claim}");
     }
 }
+
+#[test]
+fn a_node_reads_only_the_templates_of_its_own_pods() {
+    let mut state = cluster();
+    let of = |owner: &str, hash: &str| json!({"metadata": {"labels": {REVISION_HASH: hash}, "ownerReferences": [{"uid": owner}]}, "spec": {"nodeName": "n1"}});
+    put(&mut state, "pods", "a/till", of("till", "1"));
+    for (owner, hash, node, want) in
+        [("till", "1", "n1", true), ("till", "1", "n2", false), ("till", "2", "n1", false), ("other", "1", "n1", false)]
+    {
+        put(&mut state, "controllerrevisions.apps", "a/x", of(owner, hash));
+        assert_eq!(may(&state, &agent(node), "GET", "/apis/apps/v1/namespaces/a/controllerrevisions/x"), want);
+    }
+    assert!(!may(&state, &agent("n1"), "GET", "/apis/apps/v1/namespaces/a/controllerrevisions"));
+}

@@ -6,6 +6,7 @@ use super::shape::Shape::{
 };
 use dhow_api::kinds::CLUSTER_SIGNERS;
 use dhow_api::{bucket, site};
+use dhow_fleet::restore::{self, Kept};
 use dhow_fleet::{REPORT_ANNOTATION, Report};
 use dhow_net_types::{INGRESS_PORTS, SERVICE_PORTS};
 use dhow_replication::{aside, damaged_snapshots};
@@ -52,9 +53,11 @@ fn node_annotation(key: &str) -> Option<&'static Shape> {
         "dhow.dev/volume-features" => &Text(16 * KIB),
         INGRESS_PORTS | SERVICE_PORTS => &ANNOTATION,
         REPORT_ANNOTATION => &Parsed(Report::BYTES_MAX, |text| Report::parse(text).map(drop)),
+        restore::KEPT => &Parsed(restore::BYTES_MAX, |text| Kept::parse(text).map(drop)),
         // 200 copies with the longest names of files.
         aside::ANNOTATION => &Text(128 * KIB),
         damaged_snapshots::ANNOTATION => &Text(damaged_snapshots::BYTES_MAX),
+        "dhow.dev/mqtt-sessions" => &Text(64 * KIB),
         _ => return None,
     })
 }
@@ -123,7 +126,7 @@ pub(super) const POD_STATUS: Shape = Fields(&[
     (&["resources"], RESOURCES),
 ]);
 
-const POD_CONDITIONS: [&str; 18] = [
+const POD_CONDITIONS: [&str; 19] = [
     "Ready",
     "Initialized",
     "PodScheduled",
@@ -142,6 +145,7 @@ const POD_CONDITIONS: [&str; 18] = [
     "dhow.dev/ServingUnconfirmed",
     "dhow.dev/QuickCode",
     "dhow.dev/Stuck",
+    restore::WITHHELD,
 ];
 
 const CONTAINER: Shape = Fields(&[

@@ -104,7 +104,7 @@ impl<'a> Round<'a> {
                 in_use,
                 kept,
                 requests: &Requests::of(set),
-                withheld: &BTreeSet::new(),
+                withheld: &self.withheld(),
             };
             let Next { ledger: next, pending, pending_edits } = ledger.plan(self.ctx.now, &input);
             if next != stored || holder.is_some_and(|it| !self.owns(it)) {
@@ -136,6 +136,11 @@ impl<'a> Round<'a> {
 
     fn pods(&self) -> impl Iterator<Item = &'a Arc<Pod>> {
         self.spots.iter().flat_map(|spot| &spot.pods).copied()
+    }
+
+    /// Returns the nodes that keep a Pod from before a restore.
+    fn withheld(&self) -> BTreeSet<&str> {
+        self.spots.iter().filter(|spot| spot.pods.iter().any(|pod| pod.is_withheld)).map(|spot| spot.name).collect()
     }
 
     fn owns(&self, content: &Content) -> bool {

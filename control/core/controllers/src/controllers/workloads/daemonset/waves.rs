@@ -265,6 +265,9 @@ impl Round<'_> {
     fn judge(&self, spot: &Spot<'_>, node: &Node, new: &Pod, activity: Activity, trial: Trial<'_>) -> Progress {
         let Trial { record: stored, is_stable, timeout_ms } = trial;
         let resumed_at = Time::default() + stored.attempt;
+        if new.is_withheld {
+            return Progress::Skipped("it keeps its Pod from before the restore".to_owned());
+        }
         let serves = !new.deleting() && (self.is_available(new) || (spot.is_offline && is_unconfirmed(new)));
         // A crash in the past says little once the template is stable, or an administrator has resumed since.
         // Timestamps are rounded down to seconds.
