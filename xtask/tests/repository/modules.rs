@@ -111,6 +111,7 @@ fn every_form_of_an_upward_import_is_found() {
         ("store", "fn f() { crate::audit::annotate(a, b) }", &["audit"]),
         ("access", "use crate::streams::Streams;", &["streams"]),
         ("store", "use crate::Server;", &["Server"]),
+        ("store", "macro_rules! m { () => { $crate::Server } }", &[]),
         ("store", "use super::router;", &["router"]),
         ("store/write", "use super::super::router::App;", &["router"]),
         ("store", "// crate::router\nmod tests { use super::*; }", &[]),
@@ -134,7 +135,8 @@ fn violations(layers: Layers, module: &str, source: &str) -> Vec<String> {
     let own = module.split('/').next().unwrap_or_default();
     let layer = layer_of(own).unwrap_or_else(|| panic!("`{own}` is missing from its crate's layers"));
     let code: Vec<&str> = source.lines().filter(|line| !line.trim_start().starts_with("//")).collect();
-    let code = code.join("\n");
+    // An exported macro expands in other crates, which see only the re-exports.
+    let code = code.join("\n").replace("$crate::", "");
     let (main, tests) = code.split_once("mod tests {").unwrap_or((&code, ""));
     let depth = module.split('/').count();
     let mut names = BTreeSet::new();
