@@ -87,5 +87,5 @@ fn a_spare_from_the_same_image_gets_the_place_and_the_sales_of_a_dead_till() {
     assert!(text(&said.stdout).contains("restored on node till-1"), "{said:?}");
     assert!(!text(&said.stderr).contains("no Pod uses"), "{said:?}");
     shows(&["logs", "daemonset/till"], &vec!["sale"; sales.max(1) + 1].join(" "));
-    shows(&["fleet", "status"], "default/till: tool:1 (1)");
+    shows(&["fleet", "status"], "default/till: tool:1@sha256:");
 }

@@ -55,7 +55,8 @@ impl Shop {
 
     fn call(&self, serial: &str) -> Result<String, String> {
         let ip = own_address(&self.dir.path().join(serial));
-        get_once(SocketAddr::new(ip, self.port.local_addr().unwrap().port()), "/")
+        let answer = get_once(SocketAddr::new(ip, self.port.local_addr().unwrap().port()), "/")?;
+        if answer.starts_with("HTTP/1.1 200") { Ok(answer) } else { Err(answer) }
     }
 
     fn dhow(&self, command: &str) -> String {
@@ -100,6 +101,8 @@ fn an_approval_in_advance_admits_one_machine_which_stops_when_it_is_replaced() {
     drop(twin);
 
     first.terminate().unwrap();
+    // The spare gets its compiled code.
+    drop(first);
     let _spare = shop.replace();
     shop.shows("get nodes -l dhow.dev/device=sn2,dhow.dev/site=shop", "till-1");
     assert_eq!(exit_code(&mut shop.machine("sn1", "sn1").spawn().unwrap()), Some(78));
