@@ -22,6 +22,7 @@ async fn an_output_is_at_its_safe_level_unless_a_container_sets_it() {
     assert!(wire.is_high(), "the container has ended");
     lease.set(false).await.unwrap();
     assert!(wire.is_high(), "a call of that container arrives late");
+    drop(lease);
 
     let lease = line.lease();
     lease.set(false).await.unwrap();
