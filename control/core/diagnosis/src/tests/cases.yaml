@@ -55,10 +55,10 @@ each refused machine is reported:
   control:
     leader: {}
     refusedMachines:
-      - {node: x, device: sn1, key: aa, reason: NodeUnknown, since: &early "2026-01-01T11:00:00Z", lastSeen: *early}
-      - {node: y, device: sn2, key: bb, reason: NodeUnknown, since: *early, lastSeen: *early}
-      - {node: x, device: sn3, key: cc, reason: NodeReplaced, since: *early, lastSeen: *early}
-      - {node: z, device: sn4, key: dd, reason: NodeRemoved, since: *early, lastSeen: "2026-01-01T11:55:00Z"}
+      - {node: x, device: sn1, key: aa, reason: NodeUnknown, since: &first_refusal "2026-01-01T11:00:00Z", lastSeen: *first_refusal}
+      - {node: y, device: sn2, key: bb, reason: NodeUnknown, since: *first_refusal, lastSeen: *first_refusal}
+      - {node: x, device: sn3, key: cc, reason: NodeReplaced, since: *first_refusal, lastSeen: *first_refusal}
+      - {node: z, device: sn4, key: dd, reason: NodeRemoved, since: *first_refusal, lastSeen: "2026-01-01T11:55:00Z"}
   Node: [{spec: *range, status: {conditions: [*ready]}}]
   codes: [MachineUnknown, MachineUnknown, MachineReplaced, MachineRemoved]
   says: ["`dhow node approve sn1.aa --replace x`", "`dhow node approve sn2.bb`", told to stop, may still run its Pods]
