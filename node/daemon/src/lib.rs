@@ -11,6 +11,7 @@
 //!
 //! ```toml
 //! [dependencies]
+//! anyhow = "1"
 //! dhow-node = { git = "URL", rev = "COMMIT", default-features = false, features = ["services", "snapshots"] }
 //! tokio = { version = "1", features = ["fs", "macros", "rt-multi-thread"] }
 //! tracing-subscriber = "0.3"
@@ -19,8 +20,9 @@
 //! This `src/main.rs` offers a sensor to Pods, and stops in order at `SIGTERM` or Ctrl-C:
 //!
 //! ```no_run
+//! use anyhow::Context as _;
 //! use dhow_node::{Allocator, Builder, Call, Interface};
-//! use std::{alloc::System, error::Error};
+//! use std::alloc::System;
 //!
 //! /// Counts the memory that the node holds for a container toward that container's limit.
 //! #[global_allocator]
@@ -38,9 +40,9 @@
 //! }
 //!
 //! #[tokio::main]
-//! async fn main() -> Result<(), Box<dyn Error>> {
+//! async fn main() -> anyhow::Result<()> {
 //!     tracing_subscriber::fmt().init();
-//!     let server = std::env::args().nth(1).ok_or("usage: thermometer https://HOST:PORT")?;
+//!     let server = std::env::args().nth(1).context("usage: thermometer https://HOST:PORT")?;
 //!     let thermometer = Interface::new("example:device/thermometer@1.0.0").wit(WIT).function("celsius", celsius);
 //!     Builder::new(server, "node-data")
 //!         .name("thermometer-1")

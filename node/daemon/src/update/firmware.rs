@@ -192,7 +192,11 @@ impl Installation {
     }
 
     async fn run(&self, step: Step) -> Result<(), String> {
-        tracing::info!(?step, "running a firmware step");
+        match &step {
+            Step::Install(version) => tracing::info!(%version, "installing firmware"),
+            Step::Revert(version) => tracing::info!(%version, "reverting the firmware"),
+            Step::Commit => tracing::info!("committing the firmware"),
+        }
         let steps = self.steps.clone();
         let versions = self.versions.clone();
         let lock = self.lock.clone();

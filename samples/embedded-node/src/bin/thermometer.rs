@@ -1,7 +1,8 @@
 //! A device that offers one sensor to its Pods: `thermometer SERVER`. The file `temperature` stands in for the sensor.
 
+use anyhow::Context as _;
 use dhow_node::{Allocator, Builder, Call, Interface};
-use std::{alloc::System, error::Error};
+use std::alloc::System;
 
 /// Counts the memory that the node holds for a container toward that container's limit.
 #[global_allocator]
@@ -19,9 +20,9 @@ async fn celsius(_: Call) -> Result<f64, String> {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn Error>> {
+async fn main() -> anyhow::Result<()> {
     tracing_subscriber::fmt().init();
-    let server = std::env::args().nth(1).ok_or("usage: thermometer https://HOST:PORT")?;
+    let server = std::env::args().nth(1).context("usage: thermometer https://HOST:PORT")?;
     let thermometer = Interface::new("example:device/thermometer@1.0.0").wit(WIT).function("celsius", celsius);
     Builder::new(server, "node-data")
         .name("thermometer-1")
