@@ -19,7 +19,7 @@ pub(crate) async fn operate(client: &Client, query: &Query<'_>) -> Result<Tree, 
     let namespace = query.non_empty("namespace").map(str::to_owned);
     let rollout = RolloutName { namespace, name: required(query, "name")?.to_owned() };
     let revision = required(query, "revision")?.to_owned();
-    fleet::operate(client, &rollout, operation, Some(revision)).await.map_err(|error| match error {
+    fleet::operate(client, &rollout, operation, &mut Some(revision)).await.map_err(|error| match error {
         OperateError::Api(error) => error.into(),
         refused => Failure::new(409, "Conflict", refused.to_string()),
     })

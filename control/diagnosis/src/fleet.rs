@@ -23,23 +23,23 @@ pub enum OperateError {
 
 /// Applies an operation, and returns the stored object.
 ///
-/// It applies only to `revision`, or else to the first revision that is read. A retry must not approve a version that
-/// the user has not seen, or undo someone else's undo.
+/// It applies only to `revision`, which defaults to the first [`waves::subject`] that is read. A retry must not approve
+/// a version that the user has not seen, or undo someone else's undo.
 pub async fn operate(
     client: &Client,
     rollout: &RolloutName,
     operation: Operation,
-    mut revision: Option<String>,
+    revision: &mut Option<String>,
 ) -> Result<Tree, OperateError> {
     for _ in 1..ATTEMPTS_MAX {
-        match attempt(client, rollout, operation, &mut revision).await {
+        match attempt(client, rollout, operation, revision).await {
             Err(OperateError::Api(error)) if error.is(409) => {}
             Err(OperateError::Refused(OperationError::Outdated)) => {}
             result => return result,
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
-    attempt(client, rollout, operation, &mut revision).await
+    attempt(client, rollout, operation, revision).await
 }
 
 async fn attempt(

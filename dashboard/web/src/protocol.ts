@@ -456,6 +456,8 @@ export interface FleetRollout {
   failures: Record<string, string>;
   operations: FleetOperation[];
   undoTo?: string;
+  /** True for a change of devices' settings. Its `revision` is `change NUMBER`, and its `target` lists objects. */
+  settings?: boolean;
 }
 
 export interface FleetSite {

@@ -102,7 +102,7 @@ pub enum Bug {
     /// The settings of devices are a part of the release, as in Dhow 0.6.
     SettingsInRelease,
     /// A rollout forgets that the settings of a device have changed since its release.
-    BlamedRelease,
+    ForgottenChange,
     /// A Pod that is replaced for its settings gets the release that any new Pod would get.
     ForgottenRelease,
 }
@@ -114,7 +114,7 @@ impl Bug {
         Bug::TrustedSilence,
         Bug::OverlookedAilment,
         Bug::SettingsInRelease,
-        Bug::BlamedRelease,
+        Bug::ForgottenChange,
         Bug::ForgottenRelease,
     ];
 

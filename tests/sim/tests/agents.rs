@@ -115,8 +115,14 @@ fn releases_and_settings_keep_their_invariants() {
 
 #[test]
 fn each_planted_bug_of_a_chain_is_detected_by_its_check() {
-    let symptoms: [&str; Bug::OF_CHAIN.len()] =
-        ["does not finish", "got worse", "the good release halts", "Lasting release", "Own faults", "No way back"];
+    let symptoms: [&str; Bug::OF_CHAIN.len()] = [
+        "does not finish",
+        "got worse",
+        "the good release halts",
+        "Lasting release",
+        "Small first wave",
+        "No way back",
+    ];
     for (bug, symptom) in Bug::OF_CHAIN.into_iter().zip(symptoms) {
         let shows =
             |seed| World::try_seed(Scenario::Chain, seed, bug, false).is_err_and(|it| it.what.contains(symptom));

@@ -38,7 +38,11 @@ function View({ path }: { path: string }): JSX.Element {
       <Notice tone="warn" text={error && `This view may be out of date: ${error.message}`} />
       <Section title="Rollouts">
         {rollouts.map((rollout) => (
-          <Rollout key={`${rollout.namespace}/${rollout.name}`} rollout={rollout} onChange={() => setChanges(changes + 1)} />
+          <Rollout
+            key={`${rollout.namespace}/${rollout.name}/${rollout.settings ? rollout.revision : ""}`}
+            rollout={rollout}
+            onChange={() => setChanges(changes + 1)}
+          />
         ))}
         {rollouts.length === 0 && (
           <p class="muted">

@@ -11,7 +11,7 @@ use clap::Subcommand;
 use dhow_cli_core::members::bytes;
 use dhow_client::{PatchType, resource_path};
 use dhow_diagnosis::fleet::{self, Node, RolloutName};
-use dhow_fleet::waves::Operation;
+use dhow_fleet::waves::{Operation, Status};
 use dhow_fleet::{FIRMWARE_LABEL, RESTART_ANNOTATION};
 use dhow_image::release::{Release, ReleaseKey};
 use serde_json::json;
@@ -80,8 +80,14 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     };
     let (session, label) = (global.session()?, target.rollout);
     let rollout = parse_rollout(&label, &session.namespace)?;
-    let changed = fleet::operate(&session.client, &rollout, operation, None).await;
+    let mut subject = None;
+    let changed = fleet::operate(&session.client, &rollout, operation, &mut subject).await;
     let changed = changed.with_context(|| format!("{label} was not changed"))?;
+    let release = Status::of(&changed).unwrap_or_default().record.revision;
+    if let Some(changes) = subject.filter(|subject| *subject != release && operation != Operation::Pause) {
+        output::line(format!("{label}: {changes} {done}; the release is not affected"));
+        return Ok(());
+    }
     match changed["spec"]["version"].as_str().filter(|_| operation == Operation::Undo) {
         Some(version) => output::line(format!("{label} {done} to {version}")),
         None => output::line(format!("{label} {done}")),

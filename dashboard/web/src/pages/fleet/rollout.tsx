@@ -53,6 +53,7 @@ export function Rollout({ rollout, onChange }: { rollout: FleetRollout; onChange
             <Reference apiVersion={apiVersionOf(resource)} kind={kind} namespace={namespace} name={name} row />
           </h3>
           {namespace && <span class="muted">in {namespace}</span>}
+          {rollout.settings && <span class="muted">settings, {rollout.revision}</span>}
           <Status health={{ tone: TONES[phase] ?? "busy", label: phase }} />
         </div>
         <div class="tools">
@@ -108,6 +109,7 @@ function Operate(props: { operation: FleetOperation; seen: FleetRollout; onChang
   return (
     <Confirm title={`${verb} ${kind} ${name}`} verb={verb} danger={operation === "undo"} run={run} onClose={onClose}>
       <p>{effect}</p>
+      {seen.settings && <p>This applies only to these settings, not to the release.</p>}
       <Facts
         entries={[
           ["Current target", seen.target],

@@ -71,7 +71,8 @@ impl Checks {
 impl Shops {
     pub(super) fn check_status(&mut self, before: &Status) -> Result<(), String> {
         let status = &self.store.status;
-        let (old, new) = (&before.record, &status.record);
+        let old = &before.record;
+        let new = &status.record;
         if self.now < self.checks.decided_at + EDIT_GAP_MS || old.revision.is_empty() {
             return Ok(());
         }

@@ -189,7 +189,7 @@ impl Shops {
         let held = self.held.contains(till.site).then_some("its Site is held");
         Seen {
             release: store.identify(till),
-            has_last: self.bug != Bug::BlamedRelease && last.is_some_and(|last| store.fits(&last.release, till)),
+            has_last: self.bug != Bug::ForgottenChange && last.is_some_and(|last| store.fits(&last.release, till)),
             replacement: match is_active {
                 true if offered == till.content() => Replacement::Done,
                 true => Replacement::NotBegun,
