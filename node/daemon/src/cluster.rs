@@ -9,8 +9,6 @@ pub(crate) mod renew;
 pub(crate) mod server_choice;
 pub(crate) mod site;
 
-use dhow_api::enrollment::refusal::Refusal;
-use dhow_client::ClientError;
 use dhow_pki::Identity;
 use dhow_quic::Tls;
 
@@ -18,9 +16,4 @@ use dhow_quic::Tls;
 pub(crate) fn tls(ca_pem: &str, identity: &Identity) -> Tls {
     let Identity { cert_pem, key_pem } = identity.clone();
     Tls { ca_pem: ca_pem.to_owned(), cert_pem, key_pem }
-}
-
-/// Returns the reason if a request failed because the cluster refuses this node's key.
-pub(crate) fn refusal_of(err: &ClientError) -> Option<Refusal> {
-    Refusal::of_status(err.status()?.tree.as_ref()?)
 }

@@ -14,7 +14,7 @@ use dhow_tasks::Shares;
 use dhow_types::Chain;
 use serde::de::DeserializeOwned;
 
-use crate::cluster::refusal_of;
+use crate::last_known::contact::refusal_of;
 use crate::last_known::sources::{Source, volume_name};
 use crate::last_known::{LastKnown, content};
 use crate::set_up_memory::{Reserved, SetUpMemory};

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_api::enrollment::refusal::Refusal;
+use dhow_client::ClientError;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -38,6 +40,11 @@ impl Contact {
     pub(crate) fn is_disconnected(self) -> bool {
         self.is_offline() || self.cut_off || self.unknown
     }
+}
+
+/// Returns the reason if a request failed because the cluster refuses this node's key.
+pub(crate) fn refusal_of(err: &ClientError) -> Option<Refusal> {
+    Refusal::of_status(err.status()?.tree.as_ref()?)
 }
 
 impl LastKnown {

@@ -9,9 +9,9 @@ use dhow_tasks::Tasks;
 use dhow_types::Chain;
 use tokio::sync::watch;
 
-use crate::cluster::refusal_of;
 use crate::cluster::register::{Registration, StoredNodeState};
 use crate::last_known::LastKnown;
+use crate::last_known::contact::refusal_of;
 
 /// The pause between two checks, and the timeout of each.
 const CHECK_EVERY: Duration = Duration::from_secs(10);
