@@ -5,9 +5,10 @@
 //	/catalog  returns the checksum of the image's file catalog.bin
 //	/ready    succeeds unless the printer is jammed
 //	/version  returns the variable VERSION
+//	/label    returns the variable LABEL
 //
 // DATA is the database's folder, and TILL the device's name. A higher SCHEMA rebuilds a table. If DEFECT, SETTING or
-// TILL_SETTING is "crash", the program exits. With "errors", everything but the last two paths fails.
+// TILL_SETTING is "crash", the program exits. With "errors", everything but the last three paths fails.
 // The files printer.jammed and drawer.jammed in DATA stand for broken hardware, without which no sale succeeds.
 // With reading.jammed, it accepts connections and does not read them. With answer.jammed, it answers no sale, and with
 // body.jammed it cuts each answer to a sale short. The probe has a port of its own, and notices none of these three.
@@ -44,6 +45,7 @@ func main() {
 	if err != nil {
 		log.Fatal("opening the database: ", err)
 	}
+	handle("/label", func(string) (string, error) { return os.Getenv("LABEL"), nil })
 	handle("/version", func(string) (string, error) { return os.Getenv("VERSION"), nil })
 	handle("/ready", func(string) (string, error) { return "", check("printer") })
 	if hasDefect("errors") {

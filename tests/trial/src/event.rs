@@ -111,7 +111,7 @@ pub enum Action {
     FullClaim { shop: Shop },
     /// SHOP: only local sales go on, so no other write syncs the first device's disk
     Lull { shop: Shop },
-    /// checkout[-rebuild|-crash|-errors]|kiosk[-crash|-errors]|gateway[-new-trigger]: a bad one is rolled back at the end
+    /// checkout[-rebuild|-crash|-errors|-edited|-crash-edited|-adopted|-reverted]|kiosk[-crash|-errors]|gateway[-new-trigger]: a bad one is rolled back at the end
     Release { release: Release },
     /// checkout[-crash]|tills-crash|kiosk[-crash]|web[-password]: a change of settings; a bad one is rolled back at the end
     Configure { change: Change },
@@ -229,6 +229,13 @@ pub enum Release {
     CheckoutCrash,
     /// Passes its probes, and fails every sale.
     CheckoutErrors,
+    /// The settings of single tills are edited during these two.
+    CheckoutEdited,
+    CheckoutCrashEdited,
+    /// The control nodes are restored from before the release, and adopt it.
+    CheckoutAdopted,
+    /// The same, but they roll their own version out.
+    CheckoutReverted,
     Kiosk,
     KioskCrash,
     KioskErrors,
@@ -420,7 +427,12 @@ impl Action {
 
     /// Returns true for a version that goes out in waves.
     pub(super) fn is_rollout(&self) -> bool {
-        self.app().is_some() || matches!(self, Action::UpdateAgents { .. })
+        (self.app().is_some() && !self.restores_midway()) || matches!(self, Action::UpdateAgents { .. })
+    }
+
+    /// Returns true for a release during which the control nodes are restored.
+    pub(super) fn restores_midway(&self) -> bool {
+        matches!(self, Action::Release { release: Release::CheckoutAdopted | Release::CheckoutReverted })
     }
 
     /// Returns true for a planned restart in which requests wait at the machine's ports.
@@ -454,7 +466,9 @@ impl Action {
     /// Returns the chart's value that makes this release or change a bad one.
     pub(super) fn defect(&self) -> Option<&'static str> {
         match self {
-            Action::Release { release: Release::CheckoutCrash | Release::KioskCrash } => Some("defect=crash"),
+            Action::Release {
+                release: Release::CheckoutCrash | Release::CheckoutCrashEdited | Release::KioskCrash,
+            } => Some("defect=crash"),
             Action::Release { release: Release::CheckoutErrors | Release::KioskErrors } => Some("defect=errors"),
             Action::Configure { change: Change::CheckoutCrash | Change::KioskCrash } => Some("setting=crash"),
             Action::Configure { change: Change::TillsCrash } => Some("tillSetting=crash"),
@@ -466,7 +480,7 @@ impl Action {
     /// Returns true for the events of a healthy day, which must page nobody.
     pub(super) fn is_routine(&self) -> bool {
         match self {
-            Action::Release { .. } | Action::Configure { .. } => self.defect().is_none(),
+            Action::Release { .. } | Action::Configure { .. } => self.defect().is_none() && !self.restores_midway(),
             Action::UpdateAgents { version } => version.is_good(),
             Action::Night { target } => matches!(target, Target::Shop(_) | Target::Shops),
             _ => {
@@ -495,7 +509,8 @@ impl Action {
         match self {
             Action::Damage { target: Target::Host(Host::Server(_)), .. } => false,
             Action::Damage { part, .. } => !matches!(part, DamagedPart::Copy | DamagedPart::Image),
-            _ => matches!(self, Action::Backup | Action::Restore | Action::Replace { host: Host::Device(..) }),
+            Action::Backup | Action::Restore | Action::Replace { host: Host::Device(..) } => true,
+            _ => self.restores_midway(),
         }
     }
 

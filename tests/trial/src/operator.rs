@@ -4,6 +4,7 @@ mod backups;
 mod damage;
 mod previews;
 mod rollouts;
+mod settings;
 
 use anyhow::{Context as _, bail};
 use dhow_testing::Seaweed;
@@ -15,7 +16,7 @@ pub(super) use backups::Backup;
 use damage::Damage;
 
 use super::api::{Printed, list};
-use super::event::{Action, AgentVersion, Change, Event, Key, Length};
+use super::event::{Action, AgentVersion, Change, Event, Key, Length, Release};
 use super::expectation::{Client, RECOVERY};
 use super::gateway::{self, Triggers};
 use super::host::{Host, SERVERS, Target, WORKERS};
@@ -120,7 +121,13 @@ impl Trial<'_> {
 
     pub(super) fn operate(&self, operator: &mut Operator, event: &Event) -> anyhow::Result<()> {
         if let Some(app) = event.action.app() {
-            return self.change_app(operator, app, event);
+            return match event.action {
+                Action::Release { release: Release::CheckoutEdited | Release::CheckoutCrashEdited } => {
+                    self.release_with_edits(operator, event)
+                }
+                _ if event.action.restores_midway() => self.release_with_restore(operator, event),
+                _ => self.change_app(operator, app, event),
+            };
         }
         match event.action {
             Action::Release { release } => self.release_gateway(operator, release),

@@ -102,6 +102,12 @@ const LONE_OPERATIONS: [(usize, &str); 13] = [
     (1, "0s previews 20"),
 ];
 
+/// The first rounds of the whole trial, each one of two. They follow an upgrade, and move no other round's events.
+const OPENING: [[&str; 2]; 2] = [
+    ["0s release checkout-edited", "0s release checkout-crash-edited for 150s"],
+    ["0s release checkout-adopted", "0s release checkout-reverted"],
+];
+
 /// The round with which the whole trial closes, whatever time is left. In the tables above, its events would change the
 /// rounds of every seed.
 const CLOSING: [&str; 2] = [
@@ -175,9 +181,15 @@ impl Preset {
             }
         };
         let shops = &SHOPS[..shops];
-        let rounds = templates.iter().map(|round| random.fill(round, shops)).collect();
+        let mut rounds: Vec<_> = templates.iter().map(|round| random.fill(round, shops)).collect();
         let closing = matches!(self, Preset::Whole { .. }).then(|| random.pick(&CLOSING));
         let closing = closing.map(|round| random.fill(round, shops)).unwrap_or_default();
+        if let Preset::Whole { upgrades } = self {
+            // Consecutive seeds play both rounds of each pair.
+            let opening = OPENING.map(|pair| random.fill(pair[(seed % 2) as usize], shops));
+            let at = usize::from(*upgrades);
+            rounds.splice(at..at, opening);
+        }
         Plan { shops, required, rounds, closing }
     }
 }

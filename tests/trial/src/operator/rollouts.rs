@@ -14,7 +14,7 @@ use crate::judge::{LATE_PAUSE, Rule};
 use crate::run::Trial;
 
 /// Time limit of a rollout. A device refuses Pods for five minutes after its disk was full.
-const ROLLOUT: Duration = Duration::from_secs(420);
+pub(super) const ROLLOUT: Duration = Duration::from_secs(420);
 
 /// The pause before each look at a rollout, in which its status can also follow the last command.
 const LOOK_INTERVAL: Duration = Duration::from_secs(4);
@@ -80,7 +80,7 @@ impl Trial<'_> {
     }
 
     /// Applies the rule "unattended": each working device must get the wanted version of a program or of the agent.
-    fn await_rollout(&self, operator: &mut Operator, action: &Action, failure: &str) -> anyhow::Result<()> {
+    pub(super) fn await_rollout(&self, operator: &mut Operator, action: &Action, failure: &str) -> anyhow::Result<()> {
         let reached = match action.app() {
             Some(app) => self.insist_for(ROLLOUT, || self.check_app(app, operator.versions[app as usize])),
             None => self.wait_for_agents(&operator.agents, ROLLOUT),
@@ -117,12 +117,12 @@ impl Trial<'_> {
         if broken.is_empty() { self.rollout_status(&workload) } else { Ok(()) }
     }
 
-    fn devices(&self) -> impl Iterator<Item = Host> {
+    pub(super) fn devices(&self) -> impl Iterator<Item = Host> + Clone {
         self.testbed.shops.iter().flat_map(|shop| shop.devices())
     }
 
     /// Returns true if a fault `until check` stops this client. The operator first waits for the end of all others.
-    fn stays_broken(&self, client: Client) -> bool {
+    pub(super) fn stays_broken(&self, client: Client) -> bool {
         let can_work = self.judge.lock().can_work(self.journal.now(), client);
         !can_work && !self.has_faults()
     }
@@ -136,7 +136,7 @@ impl Trial<'_> {
     }
 
     /// Changes the values of a Helm release, and returns the command that takes the change back.
-    fn upgrade_release(&self, name: &str, values: &str) -> anyhow::Result<String> {
+    pub(super) fn upgrade_release(&self, name: &str, values: &str) -> anyhow::Result<String> {
         let release = format!("{name} -n {}", if name == "web" { "default" } else { "shops" });
         let status: Value = serde_json::from_str(&self.command(&format!("helm status {release} -o json"))?.output)?;
         let earlier = status["version"].as_u64().context("`helm status` prints no revision")?;
