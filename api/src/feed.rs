@@ -45,7 +45,7 @@ impl Line {
     }
 }
 
-/// Describes a Pod as policies see it, by its node, namespace, ServiceAccount and labels. Nodes compare the text.
+/// Describes a Pod as policies see it, by its node, namespace, ServiceAccount and labels. Nodes hash these fields.
 pub fn workload(node: &str, (namespace, account): (&str, &str), labels: &BTreeMap<&String, &String>) -> Tree {
     serde_json::json!({"node": node, "namespace": namespace, "serviceAccount": account, "labels": labels})
 }

@@ -93,7 +93,7 @@ impl Workloads {
             return false;
         }
         let claim = dhow_api::feed::workload(node.as_str(), (namespace, service_account), &by_key);
-        let key: Key = Sha256::digest(claim.to_string()).into();
+        let key: Key = digest(&claim);
         let is_saved = || self.last_known.object::<serde_json::Value>(&saved_key(&claim)).is_some();
         let is_true = self.confirmations.check(key, is_saved, self.asking.get(&key, || self.ask(&claim))).await;
         if !is_true {
@@ -146,7 +146,13 @@ fn put(last_known: &LastKnown, claim: &serde_json::Value) {
 }
 
 fn saved_key(claim: &serde_json::Value) -> String {
-    format!("{SAVED}{}", URL_SAFE_NO_PAD.encode(Sha256::digest(claim.to_string())))
+    format!("{SAVED}{}", URL_SAFE_NO_PAD.encode(digest(claim)))
+}
+
+/// Hashes the fields in a fixed order, because that of a tree depends on the features of `serde_json`. Labels are sorted.
+fn digest(claim: &serde_json::Value) -> Key {
+    let fields = ["node", "namespace", "serviceAccount", "labels"].map(|name| format!("\"{name}\":{}", claim[name]));
+    Sha256::digest(format!("{{{}}}", fields.join(","))).into()
 }
 
 impl Confirmations {
@@ -183,6 +189,16 @@ impl Confirmations {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_saved_key_does_not_depend_on_the_order_of_fields() {
+        let released = r#"{"node":"a","namespace":"b","serviceAccount":"c","labels":{"d":"e","f":"g"}}"#;
+        let sorted = r#"{"labels":{"d":"e","f":"g"},"namespace":"b","node":"a","serviceAccount":"c"}"#;
+        let expected = format!("{SAVED}{}", URL_SAFE_NO_PAD.encode(Sha256::digest(released)));
+        for text in [released, sorted] {
+            assert_eq!(saved_key(&serde_json::from_str(text).unwrap()), expected);
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_confirmation_outlasts_an_outage_but_not_a_denial() {
