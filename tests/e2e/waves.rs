@@ -70,13 +70,14 @@ fn a_good_release_passes_a_closed_shop_and_a_broken_device() {
     assert!(!set().contains(APPROVED));
 }
 
-/// Version `bad` crashes outside the shop `a`, and any version crashes with the mode `wrong`.
+/// Version `bad` crashes in the shop `b`, and any version crashes with the mode `wrong`. Such a Pod is never ready, so
+/// the rollout needs no pause, which would wait for heartbeats.
 const CONFIGURED_TILL: &str = "
 apiVersion: apps/v1
 kind: DaemonSet
 metadata:
   name: till
-  annotations: {dhow.dev/waves: 'true', dhow.dev/waves-pause: 3s, dhow.dev/waves-batch-size: '1'}
+  annotations: {dhow.dev/waves: 'true', dhow.dev/waves-pause: 0s, dhow.dev/waves-batch-size: '1'}
 spec:
   selector: {matchLabels: {app: till}}
   template:
