@@ -79,7 +79,7 @@ impl Shop {
     /// Returns the spare `sn2`, which has taken the place of the switched-off `till-1`.
     fn replace(&self) -> Node {
         self.dhow("node remove till-1 --yes");
-        self.dhow("node approve SN2 --replace till-1");
+        self.dhow("node approve SN2 --replace till-1 --in-advance");
         self.boot("sn2")
     }
 }
@@ -91,8 +91,9 @@ fn exit_code(node: &mut Node) -> Option<i32> {
 #[test]
 fn an_approval_in_advance_admits_one_machine_which_stops_when_it_is_replaced() {
     let shop = Shop::open();
-    shop.dhow("node approve SN-1 --name till-1 --site shop");
-    shop.dhow("node approve sn9");
+    shop.dhow("node approve SN-1 --name till-1 --site shop --in-advance");
+    assert!(shop.server.try_dhow(&["node", "approve", "sn9"]).unwrap_err().contains("--in-advance"));
+    shop.dhow("node approve sn9 --in-advance");
     shop.shows("node list", "sn-1 <none> <none> Approved as till-1 until");
     shop.dhow("node approve --withdraw SN9");
     let mut first = shop.boot("sn1");
@@ -112,12 +113,12 @@ fn an_approval_in_advance_admits_one_machine_which_stops_when_it_is_replaced() {
 #[test]
 fn devices_that_a_restore_forgot_keep_serving_and_are_approved_again() {
     let mut shop = Shop::open();
-    shop.dhow("node approve sn1 --name till-1 --site shop");
+    shop.dhow("node approve sn1 --name till-1 --site shop --in-advance");
     shop.boot("sn1").terminate().unwrap();
     let backup = shop.dir.path().join("backup").display().to_string();
     shop.server.dhow(&["backup", &backup]);
     let _spare = shop.replace();
-    shop.dhow("node approve sn3 --name till-3 --site shop");
+    shop.dhow("node approve sn3 --name till-3 --site shop --in-advance");
     let mut added = shop.boot("sn3");
 
     shop.server.kill();

@@ -25,7 +25,7 @@ const POLL: Duration = Duration::from_millis(500);
 
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// A device in any letter case, or its request as in `dhow node list`; one that does not wait is approved in advance
+    /// A device in any letter case, or its request as in `dhow node list`
     #[arg(required_unless_present = "filename")]
     device: Option<String>,
     /// The name of its Node [default: the device's own name]
@@ -46,20 +46,24 @@ pub(crate) struct Args {
     /// A YAML list of devices, each with `device` and optionally `name`, `site`, `node-labels`, `replace` and `restore`
     #[arg(short, long, value_name = "FILE", conflicts_with_all = ["device", "name", "site", "node_labels", "replace"])]
     filename: Option<PathBuf>,
+    /// Also approve a device that does not wait yet; it can then join once, within 30 days
+    #[arg(long)]
+    in_advance: bool,
     /// Withdraw the device's approval in advance, or stop a device that the cluster does not know after a restore
-    #[arg(long, conflicts_with_all = ["filename", "name", "site", "node_labels", "replace"])]
+    #[arg(long, conflicts_with_all = ["filename", "name", "site", "node_labels", "replace", "in_advance"])]
     withdraw: bool,
 }
 
 pub(super) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let is_file = args.filename.is_some();
     let is_withdrawal = args.withdraw;
+    let is_in_advance = args.in_advance;
     let entries = args.entries()?;
     let client = &global.session()?.client;
     if is_withdrawal {
         return withdraw(client, &entries[0].device).await;
     }
-    let cluster = read_cluster(client, &entries).await?;
+    let cluster = read_cluster(client, &entries, is_in_advance).await?;
     let mut steps = Vec::new();
     let mut seen = BTreeSet::new();
     for entry in &entries {
@@ -124,14 +128,14 @@ pub(super) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     }
     ensure!(
         absent.is_empty(),
-        "no device waits under these names: {}\nhint: switch them on, check `dhow node list`, and repeat the command; a \
-         device is approved in advance only for a name that no node has, and without --restore",
+        "no device waits under these names: {}\nhint: switch them on, check `dhow node list`, and repeat the command; or \
+         pass --in-advance, which needs a name that no node has, and no --restore",
         absent.join(", ")
     );
     Ok(())
 }
 
-async fn read_cluster(client: &Client, entries: &[Entry]) -> anyhow::Result<Cluster> {
+async fn read_cluster(client: &Client, entries: &[Entry], is_in_advance: bool) -> anyhow::Result<Cluster> {
     let requests = format!("{PATH}?{SELECTOR}");
     let (requests, nodes, sites, devices) = tokio::try_join!(
         client.get(&requests),
@@ -139,7 +143,7 @@ async fn read_cluster(client: &Client, entries: &[Entry]) -> anyhow::Result<Clus
         client.get(site::PATH),
         read_optional(client, approval::PATH)
     )?;
-    let mut cluster = Cluster { requests, nodes, sites, devices, removed: BTreeMap::new() };
+    let mut cluster = Cluster { requests, nodes, sites, devices, removed: BTreeMap::new(), is_in_advance };
     for name in entries.iter().filter_map(|entry| entry.replace.as_ref()) {
         if cluster.node(name).is_none() {
             let enrollment = read_optional(client, &format!("/dhow/v1/nodes/{}", escape(name))).await?;
@@ -167,7 +171,7 @@ async fn withdraw(client: &Client, device: &str) -> anyhow::Result<()> {
 
 impl Args {
     fn entries(self) -> anyhow::Result<Vec<Entry>> {
-        let Self { device, name, site, node_labels, replace, restore, filename, withdraw: _ } = self;
+        let Self { device, name, site, node_labels, replace, restore, filename, .. } = self;
         let Some(file) = filename else {
             let device = approval::normalize(&device.unwrap_or_default());
             let node_labels = node_labels.into_iter().collect();

@@ -33,6 +33,8 @@ pub(super) struct Cluster {
     pub(super) devices: Option<Devices>,
     /// The labels and taints of the removed nodes that entries replace.
     pub(super) removed: BTreeMap<String, Enrollment>,
+    /// True if devices that do not wait are approved too.
+    pub(super) is_in_advance: bool,
 }
 
 pub(super) enum Step<'a> {
@@ -138,7 +140,7 @@ impl Cluster {
             _ if items(&self.nodes).iter().any(is_this) => Step::Settled,
             Some(_) if entry.replace.is_none() => Step::Taken,
             // No node is removed for a device that may not exist.
-            None if self.devices.is_some() && entry.restore.is_none() => {
+            None if self.is_in_advance && self.devices.is_some() && entry.restore.is_none() => {
                 let assignment = self.assign(entry, entry.name())?;
                 Step::InAdvance(Approval { device: entry.device.clone(), assignment, ..Approval::default() })
             }
@@ -267,6 +269,7 @@ mod tests {
         }
         let cluster = Cluster {
             devices: Some(devices),
+            is_in_advance: true,
             removed: [("removed".to_owned(), Enrollment::parse("role=till", "").unwrap())].into(),
             requests: json!({"items": [request("sn1.aa"), request("pi.bb"), request("pi.cc"), given("sn2.dd", "two"), given("sn9.ee", "back")]}),
             nodes: json!({"items": [node("dead", "Unknown"), node("alive", "True"), node("ill", "False"), node("back", "True")]}),
