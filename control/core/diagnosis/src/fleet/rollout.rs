@@ -122,7 +122,8 @@ impl Rollout {
             silent: record.silent,
             phase,
             message,
-            nodes,
+            // A failure lasts when its node has left the rollout.
+            nodes: nodes.max(failed),
             updated,
             offline,
             failed,
