@@ -161,8 +161,11 @@ impl Images {
         if policy != PullPolicy::Always && self.toolbox.stands_in_for(name) {
             return self.toolbox_for(name).await;
         }
-        let pinned = self.pinned_name(pod, image, policy);
-        let name = pinned.as_deref().unwrap_or(name);
+        let pin = pins(pod).find(|(pinned, _)| *pinned == image && policy != PullPolicy::Never).map(|(_, pin)| pin);
+        // A stored image with the pinned digest is enough, and its registry may have dropped it by now.
+        let policy = if pin.is_some() { PullPolicy::IfNotPresent } else { policy };
+        let by_digest = pin.filter(|digest| !self.store.is_name_of(name, digest)).map(|digest| image_id(name, digest));
+        let name = by_digest.as_deref().unwrap_or(name);
         let prospect = self.store.prospect(name, policy, self.sources(&secrets, &had)).await;
         let asks = prospect == PullPlan::Asks;
         let (image, took_ms) = if let PullPlan::Here(image) = prospect {
@@ -186,19 +189,6 @@ impl Images {
             took_ms,
         };
         Ok((image, pulled))
-    }
-
-    /// Returns the name with the digest that the Pod's revision pins, unless the stored tag will do. An image that is never
-    /// pulled can only be the one that the node has.
-    fn pinned_name(&self, pod: &Pod, image: &str, policy: PullPolicy) -> Option<String> {
-        let (_, digest) = pins(pod).find(|(pinned, _)| *pinned == image && dhow_api::images::is_pinnable(image))?;
-        let name = self.registries.short_name(image, &self.client);
-        let is_by_digest = match policy {
-            PullPolicy::Always => true,
-            PullPolicy::IfNotPresent => !self.store.is_name_of(name, digest),
-            PullPolicy::Never => false,
-        };
-        is_by_digest.then(|| image_id(name, digest))
     }
 
     /// Has the files of an image on this node, for a volume; gives their directory too.

@@ -16,7 +16,7 @@ fn pod_on(world: &World, node: &str) -> Tree {
     world.pods().into_iter().find(|pod| meta::text(pod, "spec.nodeName") == node).unwrap()
 }
 
-/// Knows `push=TAG/DIGIT` and `pulled=NODE/DIGIT`, besides the events of waves.
+/// Knows `push=TAG/DIGIT`, `pulled=NODE/DIGIT` and `never=IMAGE`, besides the events of waves.
 fn happen(world: &mut World, event: &str) {
     match event.split_once('=').and_then(|(verb, value)| Some((verb, value.split_once('/')?))) {
         Some(("push", (tag, digit))) => {
@@ -30,6 +30,10 @@ fn happen(world: &mut World, event: &str) {
             pod["status"]["containerStatuses"] = json!([{"name": "main", "image": image, "imageID": id}]);
             world.update_status(pod).unwrap();
         }
+        _ if let Some(image) = event.strip_prefix("never=") => world.edit(SET.0, SET.2, |set| {
+            set["spec"]["template"] = template("till", image);
+            set["spec"]["template"]["spec"]["containers"][0]["imagePullPolicy"] = "Never".into();
+        }),
         _ => apply(world, SET, event),
     }
 }
@@ -37,7 +41,7 @@ fn happen(world: &mut World, event: &str) {
 #[test]
 fn a_revision_keeps_its_digests() {
     // Events, the pins of the nodes a1, a2, b1 and c1, and the start of the warning.
-    let scripts: [&[(&str, &str, &str)]; 6] = [
+    let scripts: [&[(&str, &str, &str)]; 8] = [
         &[
             ("push=v2/2 image=v2", "22--", ""),
             ("push=v2/3 seconds=40", "2222", "The tag v2 now names sha256:333333333333, but Pods keep sha256:2222"),
@@ -52,6 +56,7 @@ fn a_revision_keeps_its_digests() {
         ],
         // A fixed image under the tag of an abandoned template.
         &[("push=v2/2 image=v2", "22--", ""), ("crash=a1 undo", "----", ""), ("push=v2/3 image=v2", "33--", "")],
+        &[("push=v2/2 image=v2", "22--", ""), ("crash=a1 off=a2 undo", "-2--", ""), ("push=v2/3 image=v2", "32--", "")],
         // Another registry, which only nodes can ask.
         &[
             ("image=r.example/v2", "----", ""),
@@ -65,7 +70,12 @@ fn a_revision_keeps_its_digests() {
             ("waves=true", "1222", "The tag v1"),
             ("evict=a1", "2222", "The tag v1"),
         ],
-        &[("push=v1/1", "1111", ""), ("waves=false", "----", ""), ("push=v1/2 waves=true", "2222", "")],
+        &[
+            ("push=v1/1", "1111", ""),
+            ("waves=false evict=a1", "-111", ""),
+            ("push=v1/2 waves=true", "1111", "The tag v1"),
+        ],
+        &[("push=v2/2 never=v2 seconds=100", "----", "")],
     ];
     for (seed, script) in (0..).zip(scripts) {
         let mut world = fleet(seed);

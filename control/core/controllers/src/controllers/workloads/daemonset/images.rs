@@ -8,7 +8,7 @@ use crate::controllers::workloads::history::History;
 use crate::io::Write;
 use crate::plan::Plan;
 use crate::views::{Pod, REVISION_HASH, Revision};
-use dhow_api::images::{self, PINNED, Pins, RECORDS};
+use dhow_api::images::{self, Pins, RECORDS};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::config::template_of;
@@ -52,49 +52,47 @@ impl<'a> Round<'a> {
     /// Finds the digests of the templates in a record. An abandoned template has none, so its tags count again if it returns.
     pub(super) fn find_digests(&self, history: &History<'a>, status: &Status) -> Pinned<'a> {
         let names = status.record.completed.iter().map(String::as_str).chain(status.releases_in_use());
-        let kept: BTreeSet<&str> = names.map(template_of).chain([self.hash]).collect();
+        let proven: BTreeSet<&str> = names.map(template_of).collect();
         let mut pinned = BTreeMap::new();
         for revision in history.revisions.iter().copied() {
             let hash = hash_of(revision);
-            if !kept.contains(hash) {
+            if hash != self.hash && !proven.contains(hash) {
                 continue;
             }
-            let mut names = prefetch::images(&revision.template_tree()["spec"]);
-            names.retain(|image| images::is_pinnable(image));
+            let names = pinnable(&revision.template_tree()["spec"]);
             let mut pins = images::pins(&revision.object.metadata());
             pins.retain(|image, _| names.contains(image));
             let missing: Vec<&String> = names.iter().filter(|image| !pins.contains_key(*image)).collect();
-            if !missing.is_empty() {
-                let of_pods: Vec<Pins> = self.pods_of(hash).map(|pod| digests_of(pod)).collect();
-                for image in missing {
-                    let in_use = most_common(of_pods.iter().filter_map(|pins| pins.get(image)).map(String::as_str));
-                    let digest = in_use.map(str::to_owned).or_else(|| self.tagged(image).filter(|_| hash == self.hash));
-                    pins.extend(digest.map(|digest| (image.clone(), digest)));
-                }
+            for image in missing {
+                let digest = self.first_digest(hash, image, proven.is_empty() || proven.contains(hash));
+                pins.extend(digest.map(|digest| (image.clone(), digest)));
             }
             pinned.insert(hash, TemplateImages { names, pins });
         }
         Pinned(pinned)
     }
 
+    /// Chooses the digest of an image that its revision has not pinned yet: what most Pods run, or else what the tag names.
+    fn first_digest(&self, hash: &str, image: &str, is_proven: bool) -> Option<String> {
+        // A Pod that is left from an abandoned rollout must not bring its image back.
+        let counts = |pod: &Pod| is_proven || !images::pins(&pod.object.metadata()).contains_key(image);
+        let pods = self.pods_of(hash).filter(|pod| counts(pod));
+        let digests: Vec<String> = pods.filter_map(|pod| digests_of(pod).remove(image)).collect();
+        let in_use = most_common(digests.iter().map(String::as_str)).map(str::to_owned);
+        in_use.or_else(|| self.tagged(image).filter(|_| hash == self.hash))
+    }
+
     /// Records the digests in the revisions, and in the Pods that began without them. Such a Pod keeps what it runs.
     pub(super) fn record_digests(&self, history: &History<'a>, plan: &mut Plan) {
         let mut writes = Vec::new();
-        let mut is_unpinning = false;
         for revision in &history.revisions {
             let hash = hash_of(revision);
-            let stored = images::pins(&revision.object.metadata());
             let template = self.pinned.0.get(hash);
             if let Some(template) = template.filter(|it| !it.pins.is_empty()) {
                 writes.extend(self.pods_of(hash).filter_map(|pod| completed(pod, template)));
-            } else if self.waves.is_none() && !stored.is_empty() {
-                let pods = self.pods_of(hash).filter(|pod| meta::annotation(&pod.object.metadata(), PINNED).is_some());
-                writes.extend(pods.map(|pod| with_pins(pod.object.tree(), &Pins::new())));
-                is_unpinning = !writes.is_empty();
             }
             let pins = template.map(|it| it.pins.clone()).unwrap_or_default();
-            // A revision's pins are the reason to look at its Pods, so they go last.
-            if pins != stored && !is_unpinning {
+            if pins != images::pins(&revision.object.metadata()) {
                 plan.write(with_pins(revision.object.tree(), &pins));
             }
         }
@@ -142,6 +140,17 @@ impl<'a> Round<'a> {
         let record = self.ctx.cache.object(&key).filter(|_| host.is_none())?;
         record.part("spec.digest").as_str().map(str::to_owned)
     }
+}
+
+/// Returns the images of a Pod's spec that are pulled by a tag.
+fn pinnable(spec: &Tree) -> BTreeSet<String> {
+    let mut names = prefetch::images(spec);
+    names.retain(|image| images::is_pinnable(image));
+    let containers = ["initContainers", "containers"].into_iter().flat_map(|list| meta::list(spec, list));
+    for container in containers.filter(|container| container["imagePullPolicy"] == "Never") {
+        names.remove(meta::text(container, "image"));
+    }
+    names
 }
 
 /// Returns the digests that a Pod was given or, failing that, has pulled.
