@@ -20,7 +20,7 @@ use crate::{Failure, Reason, Version};
 
 /// The format of the stored [`Journal`].
 pub const JOURNAL_FORMAT: u32 = 1;
-/// A version that starts more often than this during one update stays, because going back evidently does not work.
+/// After this many starts of the new version during one update, going back evidently does not work.
 const STARTS_MAX: u32 = 4;
 
 /// The state that survives restarts and power cuts. Fields may be added, with defaults: an older version reads it too.
@@ -183,9 +183,11 @@ impl Installer {
             record.failure = Some(Failure::new(version, attempt, Reason::CrashLoop, message, ""));
             record.current = record.previous.take();
         } else {
-            let restarted = std::mem::take(&mut self.journal.record.restarted);
+            let Record { restarted, failure, .. } = std::mem::take(&mut self.journal.record);
             self.journal = Journal::new(&self.running);
             self.journal.record.restarted = restarted;
+            // A bootloader may have left a version that the node could not take back. It must not be installed again.
+            self.journal.record.failure = failure.filter(|it| !it.retrying && it.version != self.running.version);
         }
     }
 
@@ -196,9 +198,10 @@ impl Installer {
         let Pending { trial, starts, verdict } = self.pending().clone();
         let interrupted = |message| Verdict::Failed(Problem::new(Reason::Interrupted, message));
         let verdict = match verdict {
-            Verdict::Open if starts == 0 => {
-                interrupted("the new version did not start: the power was cut, or the device kept the old one")
-            }
+            Verdict::Open if starts == 0 => interrupted(
+                "the new version did not start: the artifact has the old version, \
+                 the device kept the old one, or the power was cut",
+            ),
             Verdict::Open if runs_committed || starts > 1 => {
                 interrupted("the program crashed or was stopped during the trial, or the power was cut")
             }
@@ -208,10 +211,14 @@ impl Installer {
             },
             decided => decided,
         };
-        if starts > STARTS_MAX && !runs_committed {
-            self.keep_running_version("the device still starts this version", out);
-        } else {
-            self.go_back(verdict, out);
+        match verdict {
+            _ if starts <= STARTS_MAX || runs_committed => self.go_back(verdict, out),
+            // No update could reach a node that kept this version, so it gets another trial.
+            Verdict::Failed(Problem { reason: Reason::Exited | Reason::NoContact, .. }) => {
+                *self.pending() = Pending { trial, starts: 1, verdict: Verdict::Open };
+                self.save(State::Arriving, out);
+            }
+            _ => self.keep_running_version(out),
         }
     }
 
@@ -251,11 +258,14 @@ impl Installer {
     }
 
     /// Gives up going back. The node stays reachable for another update, and its failure halts the rollout.
-    fn keep_running_version(&mut self, why: &str, out: &mut Vec<Out>) {
+    ///
+    /// [`Step::Commit`] does not run, so that a bootloader which counts attempts can still leave the bad version.
+    fn keep_running_version(&mut self, out: &mut Vec<Out>) {
         let Pending { trial, verdict, .. } = self.pending().clone();
         let cause =
             if let Verdict::Failed(problem) = verdict { format!("{}; ", problem.message) } else { String::new() };
-        let problem = Problem { reason: Reason::Install, message: format!("{cause}going back failed: {why}") };
+        let message = format!("{cause}going back failed: the device still starts this version; see the program's log");
+        let problem = Problem { reason: Reason::Install, message };
         self.commit_running_version();
         self.journal.record.previous = None;
         self.journal.record.failure = Some(self.journal.record.failure_of(&trial.binary, &problem, ""));
@@ -342,8 +352,16 @@ impl Installer {
                 self.fail(Reason::Disk, why, out);
             }
             (State::Reverting, result) if self.runs_committed() => self.finish_failed(&result, out),
-            (State::Reverting, Ok(())) => self.enter(State::Restarting, out),
-            (State::Reverting, Err(why)) => self.keep_running_version(&why, out),
+            // If the step has failed, the next start repeats it.
+            (State::Reverting, result) => {
+                if let Err(why) = result {
+                    out.push(Out::Log(Problem {
+                        reason: Reason::Install,
+                        message: format!("going back failed: {why}"),
+                    }));
+                }
+                self.enter(State::Restarting, out);
+            }
             // A restart that is not stored would repeat for ever.
             (State::Finalizing(_), Ok(())) | (State::NotingRestart, Err(_)) => self.enter(State::Idle, out),
             (State::Finalizing(before), Err(_)) => self.journal = *before,

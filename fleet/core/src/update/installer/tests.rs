@@ -145,7 +145,7 @@ impl Device {
 #[test]
 fn each_course_of_an_update_has_its_outcome() {
     type Course = fn(&mut Device);
-    let cases: [(&str, Course, _); 10] = [
+    let cases: [(&str, Course, _); 12] = [
         ("a good version", |it| it.send(Message::Commit), (NEW, None)),
         ("a bad version", Device::let_trial_expire, (OLD, Some((Reason::PodsNotReady, false)))),
         ("a canceled trial", |it| it.send(Message::Cancel), (OLD, None)),
@@ -196,6 +196,27 @@ fn each_course_of_an_update_has_its_outcome() {
             (NEW, Some((Reason::Install, false))),
         ),
         (
+            "going back has no effect, until the bootloader does it",
+            |it| {
+                it.ignores_revert = true;
+                it.let_trial_expire();
+                it.armed = version(OLD);
+                it.boot();
+            },
+            (OLD, Some((Reason::Install, false))),
+        ),
+        (
+            "a version whose node cannot start, and going back has no effect for a while",
+            |it| {
+                let failure = Failure::new(version(NEW), 1, Reason::Exited, "a bad setting", "");
+                it.ignores_revert = true;
+                it.send(Message::Failed(failure.clone()));
+                it.ignores_revert = false;
+                it.send(Message::Failed(failure));
+            },
+            (OLD, Some((Reason::Exited, false))),
+        ),
+        (
             "a version that cannot read finalized data",
             |it| {
                 it.send(Message::Commit);
@@ -233,7 +254,7 @@ fn an_undo_needs_no_artifact_until_another_version_was_installed() {
 }
 
 #[test]
-fn no_single_fault_keeps_a_bad_version_silently_or_a_good_one_out() {
+fn no_single_fault_keeps_a_bad_version_or_a_good_one_out() {
     for fault in [Fault::CutBefore, Fault::CutAfter, Fault::Fails, Fault::FailsLate] {
         for is_good in [true, false] {
             for before in 0.. {
@@ -250,13 +271,8 @@ fn no_single_fault_keeps_a_bad_version_silently_or_a_good_one_out() {
                     break;
                 }
                 let case = format!("{fault:?} at action {before}; good: {is_good}");
-                let status = device.status.clone().unwrap();
-                let failure = status.record.failure.as_ref().map(|failure| failure.reason);
-                if *status.version() == version(NEW) && !is_good {
-                    assert_eq!(failure, Some(Reason::Install), "only a failed revert keeps it: {case}");
-                    continue;
-                }
-                assert_eq!(device.outcome().0, status.version().as_str());
+                let (running, _) = device.outcome();
+                assert!(is_good || running == OLD, "{case}");
                 device.boot();
                 if device.outcome().0 == OLD {
                     device.update(NEW);
