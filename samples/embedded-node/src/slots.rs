@@ -14,7 +14,7 @@ impl FirmwareSteps for Slots {
         let running = fs::read_link(self.0.join("current"))?;
         for entry in fs::read_dir(&self.0)? {
             let name = entry?.file_name();
-            if name != "current" && name != running {
+            if name != "current" && Some(&*name) != running.file_name() {
                 fs::remove_file(self.0.join(name))?;
             }
         }

@@ -66,7 +66,7 @@ impl Device {
         ] {
             fs::write(dir.join(file), text).unwrap();
         }
-        symlink("1.0.0", dir.join("slots/current")).unwrap();
+        symlink("./1.0.0", dir.join("slots/current")).unwrap();
         Self { process: Self::start(&dir), dir, starts: vec!["1.0.0".to_owned()] }
     }
 
