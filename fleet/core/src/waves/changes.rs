@@ -17,7 +17,6 @@ use super::{Activity, Controls, Decision, Member, Order, Phase, Progress, Record
 pub use device::{Device, Layer, Turn};
 
 /// The changes that may be on trial or halted at once; more wait. So bad edits at any pace harm only a few Sites.
-/// It also limits the changes that wait, beyond which they are joined.
 pub const CHANGES_MAX: usize = 5;
 /// The objects that the status of a change names.
 const OBJECTS_MAX: usize = 3;
@@ -76,6 +75,8 @@ struct Round<'a> {
     choices: BTreeMap<&'a str, Vec<&'a Choice>>,
     /// The members as the release has seen them.
     members: Vec<Member<'a>>,
+    /// True if the release has completed, and works on more nodes than it fails on.
+    is_vouched_for: bool,
     orders: Vec<Order>,
     wake: Option<Time>,
 }
@@ -84,6 +85,7 @@ struct Round<'a> {
 /// status is to replace its Pod, once that status is stored.
 pub fn plan(now: Time, fleet: &Fleet<'_>, stored: &Status) -> Decision {
     let mut round = Round::new(now, fleet, stored);
+    round.correct_release();
     round.plan_release();
     for (number, change) in &fleet.ledger.changes {
         round.plan_change(*number, change);
@@ -103,9 +105,10 @@ impl<'a> Round<'a> {
             device.observe(seen, fleet.ledger, is_taken);
             if let Some(since) = device.unproven {
                 let is_healthy = member.is_online && (fleet.judge)(id, &Record::default()) == Progress::Updated;
-                let since = if since == UNTIMED { now } else { since };
-                let is_proven = member.heard >= since + fleet.release.settings.pause_ms;
-                device.unproven = if is_healthy { (!is_proven).then_some(since) } else { Some(UNTIMED) };
+                let since = if since == UNTIMED && is_healthy { now } else { since };
+                // The end of the pause causes no decision, so the next one may be that about a later fault.
+                let is_proven = since != UNTIMED && member.heard >= since + fleet.release.settings.pause_ms;
+                device.unproven = (!is_proven).then_some(if is_healthy { since } else { UNTIMED });
             }
             status.devices.insert(member.name.to_owned(), device);
         }
@@ -113,7 +116,40 @@ impl<'a> Round<'a> {
         for choice in fleet.choices.iter().filter(|_| !fleet.ledger.changes.is_empty()) {
             choice.node.iter().for_each(|node| choices.entry(node).or_default().push(choice));
         }
-        Self { now, fleet, status, choices, members: Vec::new(), orders: Vec::new(), wake: None }
+        let progress = fleet.release.members.iter().map(|member| &member.progress);
+        let failed_count = progress.clone().filter(|it| matches!(it, Progress::Failed(_))).count();
+        let is_vouched_for =
+            stored.record.is_stable() && progress.filter(|it| **it == Progress::Updated).count() > failed_count;
+        Self { now, fleet, status, choices, members: Vec::new(), is_vouched_for, orders: Vec::new(), wake: None }
+    }
+
+    /// Puts edits in the place of the settings that the release has yet to bring to their nodes. Those for many nodes
+    /// would miss their own first wave, so they qualify only if the release has failed or has its first wave ahead.
+    fn correct_release(&mut self) {
+        let Fleet { release, ledger, seen, .. } = self.fleet;
+        let Some(wanted) = ledger.revisions.get(&ledger.wanted) else { return };
+        let record = &self.status.record;
+        let is_doubtful = (record.waves.is_empty() && !record.is_stable())
+            || release.members.iter().any(|member| record.has_failed(member.name));
+        let mut corrections = Vec::new();
+        for change in ledger.changes.values().filter(|change| is_doubtful || change.edits.len() == 1) {
+            for (member, seen) in release.members.iter().zip(*seen) {
+                let running = seen.release.and_then(|name| ledger.revisions.get(name));
+                let Some(running) = running.filter(|_| !record.started.contains_key(member.name)) else { continue };
+                for object in self.lacking(member.name, change).into_iter().flat_map(Choice::own) {
+                    let from = wanted.get(object).filter(|from| running.get(object) != Some(from));
+                    let Some((from, edit)) = from.zip(change.edits.get(object)) else { continue };
+                    corrections.push((member.name, object, Edit { from: from.clone(), to: edit.to.clone() }));
+                }
+            }
+        }
+        for (node, object, edit) in corrections {
+            let edits = &mut self.status.devices.entry(node.to_owned()).or_default().edits;
+            // An edit for another version describes the Pod that it runs.
+            if edits.get(object).is_none_or(|known| known.from == edit.from) {
+                edits.insert(object.clone(), edit);
+            }
+        }
     }
 
     fn plan_release(&mut self) {
@@ -163,11 +199,16 @@ impl<'a> Round<'a> {
                 None => Progress::Outdated,
             };
         }
-        let has_changed = device.is_some_and(|device| device.suspect(seen).is_some());
+        let suspect = device.and_then(|device| device.suspect(seen));
+        let is_unproven = self.is_unproven(member.name);
+        let is_on_trial = suspect
+            .is_some_and(|number| is_unproven || offer.is_some() || self.fleet.ledger.changes.contains_key(&number));
         if member.is_outdated() {
             member.activity = self.activity(id, None);
-        } else if has_release && (has_changed || (self.is_unproven(member.name) && !record.has_excuse(member.name))) {
+        } else if has_release && (is_on_trial || (is_unproven && !record.has_excuse(member.name))) {
             excuse(&mut member, record);
+        } else if suspect.is_some() && self.is_vouched_for && matches!(member.progress, Progress::Failed(_)) {
+            member.progress = Progress::Skipped(HAS_OTHER_SETTINGS.to_owned());
         }
         member
     }
@@ -197,7 +238,7 @@ impl<'a> Round<'a> {
         let controls = Controls {
             paused: !change.is_undo && (release.controls.paused || !has_room),
             approved: change.is_approved.then(|| name.clone()),
-            resumed: Some(resumption(number, &stored.record))
+            resumed: Some(attempt_name(number, &stored.record))
                 .filter(|it| release.controls.changes.resumed.contains(it)),
             is_restored: release.controls.is_restored,
             ..Controls::default()
@@ -219,6 +260,7 @@ impl<'a> Round<'a> {
             unblock(&mut status, &members);
         }
         status.objects = change.edits.keys().take(OBJECTS_MAX).cloned().collect();
+        status.is_earlier = change.is_earlier;
         self.status.changes.insert(number, status);
         for ((id, part), order) in parts.into_iter().zip(orders) {
             let is_taken = self.orders[id] == Order::Update && self.members[id].is_outdated();
@@ -233,10 +275,7 @@ impl<'a> Round<'a> {
         let member = &self.fleet.release.members[id];
         let seen = &self.fleet.seen[id];
         let device = self.status.devices.get(member.name);
-        let wanted = self.fleet.ledger.revisions.get(&self.fleet.ledger.wanted)?;
-        let choices = self.choices.get(member.name).into_iter().flatten().copied();
-        let choices = choices.filter(|choice| choice.own().iter().any(|object| change.edits.contains_key(object)));
-        let lacking: Vec<&Choice> = choices.filter(|choice| choice.lacks(wanted, device, &change.edits)).collect();
+        let lacking = self.lacking(member.name, change);
         let is_suspect = device.and_then(|device| device.suspect(seen)) == Some(number);
         let is_replaced = is_suspect && device.is_some_and(|it| it.offer.is_some()) && seen.faults.is_none();
         let mut old = None;
@@ -244,6 +283,8 @@ impl<'a> Round<'a> {
         let mut turn = None;
         let progress = if is_replaced {
             Progress::Preparing
+        } else if is_suspect && seen.replacement == Replacement::Overlapping {
+            (self.fleet.judge)(id, record)
         } else if !lacking.is_empty() {
             turn = self.turn(id, number, change, &lacking);
             // Faults that earlier settings have caused are no excuse for the next, so it need not wait for them.
@@ -267,6 +308,28 @@ impl<'a> Round<'a> {
             record.passed.contains(member.name).then_some(Progress::Updated)?
         };
         Some(Part { progress, activity, ailments: pods::ailments(record, member.name, old), turn })
+    }
+
+    /// Returns the choices of a node to which a change would give other contents.
+    fn lacking(&self, node: &str, change: &Change) -> Vec<&'a Choice> {
+        let Some(wanted) = self.fleet.ledger.revisions.get(&self.fleet.ledger.wanted) else { return Vec::new() };
+        let choices = self.choices.get(node).into_iter().flatten().copied();
+        let choices = choices.filter(|choice| choice.own().iter().any(|object| change.edits.contains_key(object)));
+        choices.filter(|choice| choice.lacks(wanted, self.status.devices.get(node), &change.edits)).collect()
+    }
+
+    /// Returns whether a node is about to get a change from before the release, which may depend on it.
+    fn awaits_earlier_change(&self, id: usize) -> bool {
+        let node = self.fleet.release.members[id].name;
+        let mut earlier = self.fleet.ledger.changes.iter().filter(|(_, change)| change.is_earlier);
+        earlier.any(|(number, change)| {
+            let lacking = self.lacking(node, change);
+            let status = self.status.changes.get(number);
+            !lacking.is_empty()
+                && self.fleet.seen[id].obstacle.is_none()
+                && !status.is_some_and(|it| it.has_stopped() || it.record.has_failed(node))
+                && self.turn(id, *number, change, &lacking).is_some()
+        })
     }
 
     /// Returns the edits of a change for the release that a node runs. `None` if that release has other versions of
@@ -322,7 +385,7 @@ impl<'a> Round<'a> {
         };
         let mut holders = self.status.changes.iter().filter(|it| is_holding(*it)).map(|(number, _)| *number).peekable();
         let is_engaged = if change.is_none() {
-            holders.peek().is_some()
+            holders.peek().is_some() || self.awaits_earlier_change(id)
         } else {
             let is_awaited = self.is_awaited(id, holders.peek().is_some());
             // An edit of the same objects need not wait for the trial of the edit that it replaces.
@@ -336,7 +399,7 @@ impl<'a> Round<'a> {
         let member = &self.members[id];
         let Status { phase, record, .. } = &self.status;
         let is_next = record.wave_of(&member.wave_name()).is_some() || (*phase == Phase::Waiting && is_on_trial);
-        let is_due = member.is_outdated() && !record.has_failed(member.name);
+        let is_due = member.is_outdated() && !record.has_failed(member.name) && !self.awaits_earlier_change(id);
         has_begun(&self.status, member.name)
             || is_watching(record, member, &self.fleet.release)
             || (is_due && (record.returns(member) || (phase.is_under_way() && is_next)))
@@ -392,8 +455,8 @@ struct Part {
     turn: Option<Turn>,
 }
 
-/// Returns the value that resumes the present attempt of a change.
-pub(super) fn resumption(number: u64, record: &Record) -> String {
+/// Returns the name of the present attempt of a change in [`Requests`](super::Requests).
+pub(super) fn attempt_name(number: u64, record: &Record) -> String {
     format!("{number}.{}", record.attempt)
 }
 

@@ -37,6 +37,8 @@ pub struct Ledger {
     pub revisions: BTreeMap<String, Arc<Pins>>,
     /// The versions that a return to an earlier revision has left. An original that still has one is no change.
     pub undone: Pins,
+    /// The objects in `undone` that the undo of a change has put there. No new revision takes them along.
+    pub undone_edits: BTreeSet<String>,
     /// The changes of devices' settings that are not over, by their numbers.
     pub changes: BTreeMap<u64, Change>,
     /// The last `N` in a name, or the last number of a change.
@@ -134,6 +136,8 @@ struct Stored {
     revisions: Vec<String>,
     objects: BTreeMap<String, String>,
     undone: Pins,
+    #[serde(default, rename = "undoneEdits", skip_serializing_if = "BTreeSet::is_empty")]
+    undone_edits: BTreeSet<String>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     changes: BTreeMap<u64, Change>,
 }
@@ -168,6 +172,7 @@ impl Ledger {
         }
         if next.wanted != self.wanted {
             next.drop_overruled_edits(self);
+            next.order_changes(input);
             return Next { ledger: next, pending, pending_edits };
         }
         // Edits wait a little for a revision that may take them along.
@@ -248,7 +253,7 @@ impl Ledger {
             let name = self.name_for(input.template, &pins, record);
             return self.return_to(&name, pins, record);
         }
-        self.undone.clear();
+        self.undone.retain(|object, _| self.undone_edits.contains(object));
         let known = [Some(self.wanted.as_str()), record.stable()].map(|name| self.revisions.get(name?));
         let mut pins = Pins::new();
         for choice in input.choices() {
@@ -282,6 +287,7 @@ impl Ledger {
         let mut pins = Arc::clone(self.revisions.get(&self.wanted)?);
         let mut undone = std::mem::take(&mut self.undone);
         undone.retain(|object, it| version_of(input, object) == it && self.latest(object).is_some_and(|now| now != it));
+        self.undone_edits.retain(|object| undone.contains_key(object));
         self.undone = undone;
         let changes = self.differences(input, Choice::shared);
         let pending = Pending::of(now, &changes, input.status.pending.as_ref())?;
@@ -289,7 +295,7 @@ impl Ledger {
         if now < pending.until || input.status.phase == Phase::Undoing {
             return Some(pending);
         }
-        let carried = self.carried(input).into_iter().filter(|(object, _)| !self.undone.contains_key(object));
+        let carried = self.carried(input);
         Arc::make_mut(&mut pins).extend(changes.into_iter().chain(carried));
         self.begin(input.template, Arc::unwrap_or_clone(pins), &input.status.record);
         None
@@ -330,7 +336,8 @@ impl Ledger {
 
     /// Reads what [`Self::to_json`] wrote.
     pub fn from_json(json: &str) -> Option<Self> {
-        let Stored { format, wanted, count, revisions, objects, undone, changes } = serde_json::from_str(json).ok()?;
+        let Stored { format, wanted, count, revisions, objects, undone, undone_edits, changes } =
+            serde_json::from_str(json).ok()?;
         let bytes: usize = objects.iter().map(|(object, versions)| object.len() + versions.len() + 100).sum();
         (format == FORMAT && bytes.saturating_mul(revisions.len()) <= BYTES_MAX).then_some(())?;
         let mut all = vec![Pins::new(); revisions.len()];
@@ -342,7 +349,7 @@ impl Ledger {
             }
         }
         let revisions = revisions.into_iter().zip(all.into_iter().map(Arc::new)).collect();
-        Some(Self { wanted, revisions, undone, changes, count })
+        Some(Self { wanted, revisions, undone, undone_edits, changes, count })
     }
 
     pub fn to_json(&self) -> String {
@@ -362,6 +369,7 @@ impl Ledger {
             revisions: self.revisions.keys().cloned().collect(),
             objects: names.into_iter().map(row).collect(),
             undone: self.undone.clone(),
+            undone_edits: self.undone_edits.clone(),
             changes: self.changes.clone(),
         };
         serde_json::json!(stored).to_string()

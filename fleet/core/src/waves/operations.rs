@@ -4,10 +4,13 @@ use dhow_api::{Tree, meta};
 use dhow_types::Time;
 use serde_json::json;
 
-use super::changes::resumption;
+use super::changes::attempt_name;
 use super::config::template_of;
 use super::settings::{SETTINGS_APPROVED, SETTINGS_RESUMED, SETTINGS_UNDONE};
 use super::{APPROVED, PAUSED, Phase, RECORD_CONDITION, RESTORED, RESUMED, Record, Status, UNDONE};
+
+/// The [`subject`] of an undo while edits have yet to become a change.
+const PENDING_EDITS: &str = "the latest edits";
 
 /// An administrator's intervention.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,6 +35,8 @@ pub enum OperationError {
     NotStopped(Phase),
     #[error("the rollout has changed to revision `{0}`; review it and try again")]
     Superseded(String),
+    #[error("the settings of devices have just been edited; try again in a few seconds to undo these edits")]
+    EditsPending,
     #[error("an undo cannot be paused")]
     Undoing,
     #[error("no earlier revision is known to work; set the wanted version or template instead")]
@@ -62,14 +67,15 @@ pub fn operate_on(
     let mut changed = object.clone();
     let mut changes = status.changes.clone();
     changes.retain(|_, change| subject.split(", ").any(|name| name == change.record.revision));
+    if subject == PENDING_EDITS {
+        return Err(OperationError::EditsPending);
+    }
     // A pause is safe for any revision.
     if changes.is_empty() && subject != record.revision && operation != Operation::Pause {
         return Err(OperationError::Superseded(record.revision.clone()));
     }
-    let list = |entry: fn(u64, &Record) -> String| {
-        changes.iter().map(|(number, change)| entry(*number, &change.record)).collect::<Vec<String>>().join(",")
-    };
-    let numbers = list(|number, _| number.to_string());
+    let attempts: Vec<String> = changes.iter().map(|(number, change)| attempt_name(*number, &change.record)).collect();
+    let attempts = attempts.join(",");
     match operation {
         Operation::Pause if phase == Phase::Undoing => return Err(OperationError::Undoing),
         Operation::Pause => meta::set_annotation(&mut changed, PAUSED, "true"),
@@ -77,11 +83,9 @@ pub fn operate_on(
             remove(&mut changed, &[PAUSED, RESTORED])
         }
         _ if !is_current => return Err(OperationError::Outdated),
-        Operation::Resume if !changes.is_empty() => {
-            meta::set_annotation(&mut changed, SETTINGS_RESUMED, &list(resumption))
-        }
-        Operation::Approve if !changes.is_empty() => meta::set_annotation(&mut changed, SETTINGS_APPROVED, &numbers),
-        Operation::Undo if !changes.is_empty() => meta::set_annotation(&mut changed, SETTINGS_UNDONE, &numbers),
+        Operation::Resume if !changes.is_empty() => meta::set_annotation(&mut changed, SETTINGS_RESUMED, &attempts),
+        Operation::Approve if !changes.is_empty() => meta::set_annotation(&mut changed, SETTINGS_APPROVED, &attempts),
+        Operation::Undo if !changes.is_empty() => meta::set_annotation(&mut changed, SETTINGS_UNDONE, &attempts),
         Operation::Resume if status.can_resume() => {
             meta::set_annotation(&mut changed, RESUMED, &record.attempt.to_string());
         }
@@ -107,24 +111,29 @@ pub fn operate_on(
 }
 
 /// Returns what an operation applies to: the wanted revision, or else changes of devices' settings, such as `change 3,
-/// change 4`. It never applies to both, and the release comes first.
+/// change 4`. It never applies to both, and an unfinished release comes first.
 pub fn subject(operation: Operation, object: &Tree) -> String {
     let status = Status::of(object).unwrap_or_default();
     let record = &status.record;
     let is_paused = meta::annotation(object, PAUSED) == Some("true");
-    let has_stopped = |change: &Status| change.phase == Phase::Halted || change.phase == Phase::Blocked;
+    let is_finished = record.is_stable() && record.preferred.is_empty() && status.phase != Phase::Halted;
+    let undoes_settings = operation == Operation::Undo && is_finished;
+    if undoes_settings && status.pending_edits.is_some() {
+        return PENDING_EDITS.to_owned();
+    }
     let applies = |change: &Status| match operation {
         Operation::Pause => false,
-        Operation::Resume => has_stopped(change) && !is_paused && !status.can_resume(),
+        Operation::Resume => change.has_stopped() && !is_paused && !status.can_resume(),
         Operation::Approve => change.phase == Phase::AwaitingApproval && status.phase != Phase::AwaitingApproval,
-        Operation::Undo => {
-            let is_finished = record.is_stable() && record.preferred.is_empty() && status.phase != Phase::Halted;
-            is_finished && (has_stopped(change) || change.phase == Phase::AwaitingApproval)
-        }
+        Operation::Undo => is_finished && (change.has_stopped() || change.phase == Phase::AwaitingApproval),
     };
-    let changes = status.changes.values().filter(|change| !change.objects.is_empty() && applies(change));
-    let names: Vec<&str> = changes.map(|change| change.record.revision.as_str()).collect();
-    if names.is_empty() { record.revision.clone() } else { names.join(", ") }
+    let changes = status.changes.values().filter(|change| !change.objects.is_empty());
+    let names: Vec<&str> = changes.clone().filter(|it| applies(it)).map(|it| it.record.revision.as_str()).collect();
+    if !names.is_empty() {
+        return names.join(", ");
+    }
+    let newest = changes.rev().find(|change| undoes_settings && !change.is_earlier);
+    newest.unwrap_or(&status).record.revision.clone()
 }
 
 /// Returns whether a change ends the rollout that an AgentUpdate or a DaemonSet has the approval for. An approval that

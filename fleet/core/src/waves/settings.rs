@@ -135,8 +135,8 @@ pub struct Controls {
     pub changes: Requests,
 }
 
-/// The interventions in changes of devices' settings. Each entry is the number of a change, or `NUMBER.ATTEMPT` for
-/// a resumption, so it counts once.
+/// The interventions in changes of devices' settings. Each entry is `NUMBER.ATTEMPT`, so it counts once, even if
+/// a new ledger repeats the number.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Requests {
     pub approved: BTreeSet<String>,

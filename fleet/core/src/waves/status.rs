@@ -89,6 +89,9 @@ pub struct Status {
     /// In the status of a change, its first few objects.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub objects: Vec<String>,
+    /// In the status of a change, true if it is older than the release.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_earlier: bool,
     /// The nodes whose settings have changed since their last release.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub devices: BTreeMap<String, Device>,
@@ -109,10 +112,11 @@ impl Status {
 
     /// Returns whether a resumption has something to accept or to try again.
     pub fn can_resume(&self) -> bool {
-        self.failed > 0
-            || self.skipped.contains_key(NO_ROOM)
-            || !self.record.silent.is_empty()
-            || matches!(self.phase, Phase::Halted | Phase::Blocked)
+        self.failed > 0 || self.skipped.contains_key(NO_ROOM) || !self.record.silent.is_empty() || self.has_stopped()
+    }
+
+    pub(super) fn has_stopped(&self) -> bool {
+        matches!(self.phase, Phase::Halted | Phase::Blocked)
     }
 
     /// Reads the status of an AgentUpdate or a DaemonSet. Returns `None` if it has no rollout in waves.

@@ -5,6 +5,7 @@
 
 mod checks;
 mod control;
+mod stories;
 mod till;
 
 use super::pick;
@@ -90,7 +91,11 @@ struct Shops {
 /// Runs one seed, and adds to a report.
 pub(super) fn run(rng: Rng, bug: Bug, keep_trace: bool, report: Report) -> Result<Report, Violation> {
     let mut shops = Shops::draw(rng, bug, keep_trace, report);
-    let result = shops.run();
+    let mut result = shops.run();
+    if result.is_ok() {
+        shops = Shops::draw(shops.rng, bug, keep_trace, shops.report);
+        result = shops.run_story();
+    }
     let Shops { report, now, .. } = shops;
     match result {
         Ok(()) => Ok(report),
@@ -163,6 +168,9 @@ impl Shops {
         let gap_ms = if self.rng.chance(1, 8) { FLOOD_GAP_MS } else { EDIT_GAP_MS };
         let storm = (!is_bad && self.rng.chance(1, 8)).then_some(gap_ms);
         self.settle(storm, |shops| is_bad || shops.has_finished_release())?;
+        if storm == Some(FLOOD_GAP_MS) {
+            self.checks.join_edits();
+        }
         self.settle(None, |_| false)?;
         self.check_end()?;
         if is_bad {
@@ -243,7 +251,6 @@ impl Shops {
             Event::EditSite => {
                 let version = self.version(false);
                 self.store.originals.insert(self.tills[any].objects()[1].clone(), version);
-                self.checks.edit_count += 1;
             }
             Event::EditAll { is_bad } => {
                 self.edit(&(usize::from(is_bad)..self.tills.len()).map(|id| (id, is_bad)).collect::<Vec<_>>());

@@ -83,12 +83,15 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let mut subject = None;
     let changed = fleet::operate(&session.client, &rollout, operation, &mut subject).await;
     let changed = changed.with_context(|| format!("{label} was not changed"))?;
-    let release = Status::of(&changed).unwrap_or_default().record.revision;
-    if let Some(changes) = subject.filter(|subject| *subject != release && operation != Operation::Pause) {
+    let record = Status::of(&changed).unwrap_or_default().record;
+    if let Some(changes) = subject.filter(|subject| *subject != record.revision && operation != Operation::Pause) {
         output::line(format!("{label}: {changes} {done}; the release is not affected"));
         return Ok(());
     }
-    match changed["spec"]["version"].as_str().filter(|_| operation == Operation::Undo) {
+    match changed["spec"]["version"].as_str().or(record.undo_target()).filter(|_| operation == Operation::Undo) {
+        Some(release) if rollout.namespace.is_some() => {
+            output::line(format!("{label} {done} to the release {release}; edits of devices' settings stay"));
+        }
         Some(version) => output::line(format!("{label} {done} to {version}")),
         None => output::line(format!("{label} {done}")),
     }

@@ -56,6 +56,20 @@ fn run(world: &mut World, events: &str) {
                 let phases: Vec<&str> = status.changes.values().map(|change| change.phase.as_str()).collect();
                 assert_eq!(phases.join(","), value, "{events}: {status:?}");
             }
+            "warning" => {
+                let status = Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap();
+                assert!(status.warnings.iter().any(|warning| warning.contains(value)), "{events}: {status:?}");
+            }
+            "rename" => world.edit(SET.0, SET.2, |set| {
+                *set = serde_json::from_str(&set.to_string().replace("secret/key", "secret/new")).unwrap();
+                set["spec"]["template"]["spec"]["imagePullSecrets"][0]["name"] = "new".into();
+                set["spec"]["template"]["spec"]["volumes"][0]["secret"]["secretName"] = "new".into();
+            }),
+            "surge" => world.edit(SET.0, SET.2, |set| {
+                set["spec"]["updateStrategy"] = json!({"rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
+                set["spec"]["minReadySeconds"] = 100.into();
+            }),
+            "correct" => world.edit("secrets", value, |secret| secret["data"]["key"] = "CCCC".into()),
             "revert" => world.edit("secrets", value, |secret| secret["data"]["key"] = "AAAA".into()),
             "runs" => {
                 let image = |node: &Tree| pod_on(world, meta::name(node))["spec"]["containers"][0]["image"].take();
@@ -166,7 +180,7 @@ fn a_revision_pins_the_objects_of_devices() {
 #[test]
 fn a_release_and_the_settings_of_each_device_have_their_own_progress() {
     let before = "add=key.node.a1 add=key.node.b1 add=key.node.c1 add=key seconds=60 phase=Complete";
-    let scripts: [&[(&str, &str)]; 9] = [
+    let scripts: [&[(&str, &str)]; 15] = [
         // An edit neither lifts a halt nor changes the release of its device.
         &[
             ("image=v2 seconds=10 crash=a2 seconds=40 phase=Halted", "node.a1* key* node.b1 node.c1"),
@@ -214,6 +228,45 @@ fn a_release_and_the_settings_of_each_device_have_their_own_progress() {
             ("hold=b edit=key.node.b1 seconds=60 changes=Waiting", "node.a1 key node.b1 node.c1"),
             ("pause release=b seconds=60 changes=Paused", "node.a1 key node.b1 node.c1"),
             ("resume seconds=60 changes=", "node.a1 key node.b1+* node.c1"),
+        ],
+        // Once settings have worked, a fault counts against the release again.
+        &[
+            ("image=v2 seconds=60 edit=key.node.a1 seconds=60 changes=", "node.a1+* key* node.b1 node.c1"),
+            ("errors=a1 seconds=1 approve seconds=60 phase=Halted", "node.a1+ key node.b1 node.c1"),
+        ],
+        // A release overtakes no edit.
+        &[
+            ("waves-approval=false hold=b edit=key.node.b1 image=v2 seconds=150", "node.a1* key* node.b1 node.c1*"),
+            ("release=b seconds=10 runs=v2,v2,v1,v2", "node.a1 key node.b1+* node.c1"),
+            ("seconds=100 phase=Complete runs=v2,v2,v2,v2", "node.a1 key node.b1+* node.c1"),
+        ],
+        // A release brings the corrected settings in place of its own.
+        &[
+            (
+                "edit=key.node.a1 edit=key.node.b1 edit=key.node.c1 image=v2 seconds=60",
+                "node.a1+* key* node.b1 node.c1",
+            ),
+            (
+                "revert=key.node.b1 seconds=10 approve seconds=10 changes= runs=v2,v2,v2,v2",
+                "node.a1+ key node.b1* node.c1+*",
+            ),
+        ],
+        // An undo applies to an edit that is under way, and outlasts the next release.
+        &[
+            ("image=v2 seconds=60 approve seconds=60 phase=Complete", "node.a1* key* node.b1* node.c1*"),
+            ("edit=key.node.b1 seconds=10 undo seconds=60 runs=v2,v2,v2,v2", "node.a1 key node.b1* node.c1"),
+            ("image=v3 seconds=60 approve seconds=100 warning=undone", "node.a1* key* node.b1* node.c1*"),
+        ],
+        // An edit that no Pod can get is reported.
+        &[("pause rename seconds=10 edit=key.node.c1 seconds=10 warning=earlier", "node.a1 key node.b1 node.c1")],
+        // A failed Pod beside the old one goes when its edit is taken back or corrected.
+        &[
+            ("surge seconds=100 waves-timeout=10s", "node.a1 key node.b1 node.c1"),
+            ("edit=key.node.b1 seconds=30 changes=Halted undo seconds=10 changes=", "node.a1 key node.b1 node.c1"),
+            (
+                "edit=key.node.c1 seconds=30 changes=Halted waves-timeout=30m correct=key.node.c1 seconds=200 changes=",
+                "node.a1 key node.b1 node.c1*",
+            ),
         ],
         // An edit just before a release is no part of it.
         &[

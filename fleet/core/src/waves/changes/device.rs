@@ -36,6 +36,14 @@ pub struct Turn {
     pub edits: Edits,
 }
 
+impl Turn {
+    /// Returns false once one of its edits has been corrected or undone.
+    fn is_wanted(&self, ledger: &Ledger) -> bool {
+        let Some(change) = ledger.changes.get(&self.change) else { return false };
+        self.edits.iter().all(|(object, edit)| change.edits.get(object).is_some_and(|it| it.to == edit.to))
+    }
+}
+
 /// Selects the settings of a device.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layer {
@@ -69,11 +77,16 @@ impl Device {
     pub(super) fn observe(&mut self, seen: &Seen<'_>, ledger: &Ledger, is_taken: bool) {
         let has_pod = seen.faults.is_some();
         match &self.offer {
+            // The old Pod still serves, so it is the new one that goes.
+            Some(offer) if seen.replacement == Replacement::Overlapping && !offer.is_wanted(ledger) => {
+                self.offer = None;
+                self.last = None;
+            }
             Some(offer) if matches!(seen.replacement, Replacement::Overlapping | Replacement::Done) => {
-                self.edits.extend(offer.edits.clone());
                 self.last = Some(Turn { edits: Edits::new(), ..offer.clone() });
                 self.unproven = Some(UNTIMED);
-                self.offer.take_if(|_| seen.replacement == Replacement::Done);
+                let done = self.offer.take_if(|_| seen.replacement == Replacement::Done);
+                self.edits.extend(done.into_iter().flat_map(|offer| offer.edits));
             }
             // A replacement that has begun is finished.
             Some(_) if seen.replacement == Replacement::Begun => {}

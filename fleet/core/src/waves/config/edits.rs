@@ -8,10 +8,12 @@ use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 
 use super::{Choice, Input, Ledger, Pending, Pins, version_of};
-use crate::waves::changes::{CHANGES_MAX, Device, Layer};
+use crate::waves::changes::{Device, Layer, attempt_name};
 
 /// Edits that never pause for [`SETTLE_MS`](super::SETTLE_MS) become a change after this time.
 const COLLECT_MS_MAX: u64 = 60_000;
+/// The changes that may wait for their first wave, beyond which they are joined. This bounds the status.
+const UNTRIED_MAX: usize = 50;
 
 /// Two versions of an object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +35,9 @@ pub struct Change {
     /// True if it takes back another change, and so has no waves.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_undo: bool,
+    /// True if it is older than the wanted revision. Its nodes then get it first.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_earlier: bool,
 }
 
 impl Choice {
@@ -85,15 +90,35 @@ impl Ledger {
         if now < until {
             return Some(Pending { until, ..pending });
         }
-        let mut edits = Edits::new();
+        self.open_edited(edited, input);
+        // They stay pending until the status has their change, so that no undo takes the release for the last thing.
+        Some(Pending { until, ..pending })
+    }
+
+    /// Puts all edits so far before a new revision. One that has completed before cannot depend on them.
+    pub(super) fn order_changes(&mut self, input: &Input<'_>) {
+        let is_new = !input.status.record.completed.contains(&self.wanted);
+        if is_new {
+            self.open_edited(self.differences(input, Choice::own), input);
+        }
+        self.changes.values_mut().for_each(|change| change.is_earlier = is_new);
+    }
+
+    /// Begins a change. If it replaces an edit that no node has had a chance to get, it takes that edit's place in the
+    /// order. Otherwise it does not, because edits at any pace must not starve a release.
+    fn open_edited(&mut self, edited: Pins, input: &Input<'_>) {
+        let mut new = Change::default();
         for (object, to) in edited {
-            let earlier = self.changes.values_mut().find_map(|change| change.edits.remove(&object));
-            let from = earlier.map(|edit| edit.from).or_else(|| self.latest(&object).cloned()).unwrap_or_default();
-            edits.insert(object, Edit { from, to });
+            let mut from = self.latest(&object).cloned().unwrap_or_default();
+            for (number, change) in &mut self.changes {
+                let Some(replaced) = change.edits.remove(&object) else { continue };
+                from = replaced.from;
+                new.is_earlier |= change.is_earlier && !has_begun(input, *number);
+            }
+            new.edits.insert(object, Edit { from, to });
         }
         self.join_untried(input);
-        self.open(Change { edits, ..Change::default() });
-        None
+        self.open(new);
     }
 
     /// Returns the objects of devices that a new revision takes along. If all of one name change just before it, they
@@ -109,7 +134,7 @@ impl Ledger {
         };
         let mut groups = BTreeMap::<Option<&String>, Vec<&Choice>>::new();
         choices.iter().for_each(|choice| groups.entry(choice.objects.last()).or_default().push(choice));
-        let mut carried = BTreeSet::new();
+        let mut carried = BTreeSet::<&String>::new();
         for group in groups.values() {
             let objects = group.iter().flat_map(|choice| choice.own());
             let objects = objects.filter(|object| input.originals.contains_key(*object) || is_new(object));
@@ -120,6 +145,7 @@ impl Ledger {
         }
         let is_withheld = |choice: &&Choice| choice.node.as_deref().is_some_and(|node| input.withheld.contains(node));
         carried.extend(choices.iter().filter(is_withheld).flat_map(Choice::own));
+        carried.retain(|object| self.undone.get(*object).is_none_or(|it| it != version_of(input, object)));
         carried.into_iter().map(|object| (object.clone(), version_of(input, object).to_owned())).collect()
     }
 
@@ -156,9 +182,11 @@ impl Ledger {
             let (named, lacking) = users(input, &wanted, &change.edits);
             let is_last = input.status.devices.values().any(|device| device.change() == Some(number));
             let has_failed = !named.is_empty() && record.is_some_and(|it| !it.failures.is_empty());
-            change.is_approved |= input.requests.approved.contains(&number.to_string());
-            if input.requests.undone.contains(&number.to_string()) {
+            let is_in = |list: &BTreeSet<String>| record.is_some_and(|it| list.contains(&attempt_name(number, it)));
+            change.is_approved |= is_in(&input.requests.approved);
+            if is_in(&input.requests.undone) && !change.is_undo {
                 for (object, edit) in &mut change.edits {
+                    self.undone_edits.insert(object.clone());
                     self.undone.insert(object.clone(), std::mem::replace(&mut edit.to, edit.from.clone()));
                 }
                 self.open(Change { is_undo: true, ..change });
@@ -174,14 +202,14 @@ impl Ledger {
 
     /// Makes one change of those that wait, if there are many. They then share a first wave.
     fn join_untried(&mut self, input: &Input<'_>) {
-        let has_begun = |number: &u64| input.status.changes.get(number).is_some_and(|it| !it.record.waves.is_empty());
-        let untried = self.changes.iter().filter(|(number, change)| !change.is_undo && !has_begun(number));
+        let untried = self.changes.iter().filter(|(number, change)| !change.is_undo && !has_begun(input, **number));
         let untried: Vec<u64> = untried.filter(|(_, it)| !it.edits.is_empty()).map(|(number, _)| *number).collect();
-        if untried.len() >= CHANGES_MAX {
+        if untried.len() >= UNTRIED_MAX {
             let changes: Vec<Change> = untried.iter().filter_map(|number| self.changes.remove(number)).collect();
             let is_approved = changes.iter().all(|change| change.is_approved);
+            let is_earlier = changes.iter().any(|change| change.is_earlier);
             let edits = changes.into_iter().flat_map(|change| change.edits).collect();
-            self.open(Change { edits, is_approved, is_undo: false });
+            self.open(Change { edits, is_approved, is_earlier, is_undo: false });
         }
     }
 
@@ -193,6 +221,10 @@ impl Ledger {
     }
 }
 
+fn has_begun(input: &Input<'_>, number: u64) -> bool {
+    input.status.changes.get(&number).is_some_and(|change| !change.record.waves.is_empty())
+}
+
 /// Returns the edited objects that a node names, and those of them that a node has yet to get.
 fn users<'a>(input: &Input<'a>, wanted: &Pins, edits: &Edits) -> (BTreeSet<&'a String>, BTreeSet<&'a String>) {
     let mut named = BTreeSet::new();
@@ -200,7 +232,11 @@ fn users<'a>(input: &Input<'a>, wanted: &Pins, edits: &Edits) -> (BTreeSet<&'a S
     for choice in input.choices() {
         let objects = choice.own().iter().filter(|object| edits.contains_key(*object));
         let device = choice.node.as_ref().and_then(|node| input.status.devices.get(node));
-        if choice.node.is_some() && objects.clone().next().is_some() && choice.lacks(wanted, device, edits) {
+        // A node whose Pod is being replaced is about to have what was offered, even if that has been taken back.
+        let offer = device.and_then(|device| device.offer.as_ref());
+        let is_offered = offer.is_some_and(|offer| objects.clone().any(|object| offer.edits.contains_key(object)));
+        let is_edited = choice.node.is_some() && objects.clone().next().is_some();
+        if is_offered || (is_edited && choice.lacks(wanted, device, edits)) {
             lacking.extend(objects.clone());
         }
         named.extend(objects);

@@ -2,19 +2,20 @@
 
 use super::till::{Content, Till};
 use super::{EDIT_GAP_MS, Shops};
+use dhow_fleet::waves::changes::CHANGES_MAX;
 use dhow_fleet::waves::{Phase, Status};
 use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The edits that are sure to be separate changes. With more, those that have not begun are joined.
-const SEPARATE_MAX: usize = 5;
 /// The size of the status and the ledger together, for each till.
 const TILL_BYTES_MAX: usize = 1_500;
 
 /// The history that the checks need.
 #[derive(Debug, Default)]
 pub(super) struct Checks {
-    pub(super) edit_count: usize,
+    /// True in a run of `stories`, which checks the new Pods in `started` itself.
+    pub(super) is_story: bool,
+    pub(super) started: Vec<(&'static str, Content)>,
     /// The last time at which the administrator began or undid a release, or restored the store.
     decided_at: Time,
     undone_at: Option<Time>,
@@ -61,8 +62,12 @@ impl Checks {
         self.replaced.insert(till.to_owned());
     }
 
+    /// Forgets the edits, which have followed each other too closely to be separate changes.
+    pub(super) fn join_edits(&mut self) {
+        self.edits.clear();
+    }
+
     pub(super) fn edit(&mut self, versions: Vec<(usize, u32)>) {
-        self.edit_count += 1;
         self.edits.retain(|edit| !edit.versions.iter().any(|(id, _)| versions.iter().any(|(other, _)| other == id)));
         self.edits.push(Edit { versions, is_resumed_later: false });
     }
@@ -73,7 +78,7 @@ impl Shops {
         let status = &self.store.status;
         let old = &before.record;
         let new = &status.record;
-        if self.now < self.checks.decided_at + EDIT_GAP_MS || old.revision.is_empty() {
+        if self.checks.is_story || self.now < self.checks.decided_at + EDIT_GAP_MS || old.revision.is_empty() {
             return Ok(());
         }
         let keeps = |name: &String| new.passed.contains(name) || self.checks.replaced.contains(name);
@@ -110,6 +115,9 @@ impl Shops {
     pub(super) fn check_new_pod(&mut self, id: usize) -> Result<(), String> {
         let till = &self.tills[id];
         let Some(new) = till.content() else { return Ok(()) };
+        if self.checks.is_story {
+            self.checks.started.push((till.site, new));
+        }
         let bad = [new.release(), new.settings].into_iter().filter(|it| self.defects.contains_key(it));
         self.checks.suffered.entry(id).or_default().extend(bad);
         if let Some((old, created)) = self.checks.pods.insert(till.name.clone(), (new, self.now)) {
@@ -129,6 +137,9 @@ impl Shops {
 
     /// Checks how far bad releases and edits have come.
     pub(super) fn check_pods(&mut self) -> Result<(), String> {
+        if self.checks.is_story {
+            return Ok(());
+        }
         let release = self.store.release();
         let sites = self.harmed_sites(&[release]);
         if sites.len() > self.settings.first_size && !self.checks.is_restored {
@@ -144,7 +155,7 @@ impl Shops {
             };
             let sites = self.harmed_sites(&bad.iter().map(|(_, version)| *version).collect::<Vec<u32>>());
             let is_untested = good.is_empty() || edit.is_resumed_later;
-            if is_untested && sites.len() > self.settings.first_size && self.checks.edit_count <= SEPARATE_MAX {
+            if is_untested && sites.len() > self.settings.first_size {
                 return Err(format!("Small first wave: the bad settings {bad:?} reach {sites:?}"));
             }
             let is_off = |(id, _): &(usize, u32)| !self.tills[*id].is_on;
@@ -169,7 +180,8 @@ impl Shops {
             return Err(format!("Progress: the good release does not finish: {status:?}"));
         }
         self.report.completions += usize::from(is_good);
-        let singles = self.checks.edits.iter().filter(|_| self.checks.edit_count <= SEPARATE_MAX);
+        let halted_count = status.changes.values().filter(|change| change.phase == Phase::Halted).count();
+        let singles = self.checks.edits.iter().filter(|_| halted_count < CHANGES_MAX);
         for (id, version) in singles.filter(|edit| edit.versions.len() == 1).map(|edit| edit.versions[0]) {
             let till = &self.tills[id];
             // A till that runs an abandoned release waits for the next one.

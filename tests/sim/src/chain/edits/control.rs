@@ -6,9 +6,11 @@ use crate::Bug;
 use dhow_fleet::waves::changes::{self, Fleet, Layer, Replacement, Seen};
 use dhow_fleet::waves::config::{Choice, Input, Ledger, Original, template_of};
 use dhow_fleet::waves::{
-    Controls, Decision, Member, Order, Phase, Progress, Record, Rollout, Status, most_common, pods,
+    Controls, Decision, Member, Operation, Order, Phase, Progress, Record, Requests, Rollout, Status, most_common,
+    operate, pods,
 };
 use dhow_types::Time;
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 
 const WITHHELD: &str = "it keeps its Pod from before the restore";
@@ -37,15 +39,25 @@ impl Store {
         self.status.record.stable().map(template_of) != Some(&self.template.to_string())
     }
 
-    /// Approves everything that waits for it, and returns whether anything did.
+    /// Approves the release, or else the changes that wait for it, and returns whether anything did.
     pub(super) fn approve(&mut self) -> bool {
         let is_waiting = self.status.phase == Phase::AwaitingApproval;
         if is_waiting {
             self.controls.approved = Some(self.status.record.revision.clone());
         }
-        let waiting = self.status.changes.iter().filter(|(_, change)| change.phase == Phase::AwaitingApproval);
-        self.controls.changes.approved = waiting.map(|(number, _)| number.to_string()).collect();
-        is_waiting || !self.controls.changes.approved.is_empty()
+        let mut changes = self.status.changes.values();
+        is_waiting || (changes.any(|it| it.phase == Phase::AwaitingApproval) && self.operate(Operation::Approve))
+    }
+
+    /// Runs a command of `dhow fleet`. Returns false, and changes nothing, unless it applies to changes of settings.
+    pub(super) fn operate(&mut self, operation: Operation) -> bool {
+        let set = json!({"metadata": {}, "spec": {"template": {}}, "status": self.status});
+        let requests = operate(operation, &set, &[]).map(|set| Requests::of(&set)).unwrap_or_default();
+        let applies = requests != Requests::default();
+        if applies {
+            self.controls.changes = requests;
+        }
+        applies
     }
 
     /// Undoes the release, and restores the shared original. Returns false if there is no earlier release.
@@ -113,7 +125,7 @@ impl Shops {
         let wake = settling.filter(|at| *at > self.now).chain(wake).min();
         if status != self.store.status {
             if self.keep_trace {
-                self.note(&serde_json::json!(status).to_string());
+                self.note(&json!(status).to_string());
             }
             let before = std::mem::replace(&mut self.store.status, status);
             return self.check_status(&before).map(|()| (true, wake));

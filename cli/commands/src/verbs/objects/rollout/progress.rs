@@ -24,9 +24,15 @@ impl Follower {
             return Ok(release);
         }
         let mut pending = status.pending_edits.map(|_| "the settings of devices have changed".to_owned());
+        let newest = status.changes.iter().rfind(|(_, change)| !change.is_earlier).map(|(number, _)| *number);
         for (number, change) in status.changes {
+            let is_newest = newest == Some(number);
+            let settled = change.updated + change.offline + change.failed + change.skipped.values().sum::<usize>();
             match change.phase {
-                Phase::Halted if self.changes.contains(&number) => {
+                Phase::Waiting | Phase::Blocked | Phase::Paused if is_newest && settled < change.nodes => {
+                    pending = Some(change.message);
+                }
+                Phase::Halted if is_newest || self.changes.contains(&number) => {
                     bail!("a change of daemonset \"{name}\" has halted: {}\nhint: see `dhow status`", change.message)
                 }
                 Phase::Progressing | Phase::Observing | Phase::AwaitingApproval => {
@@ -163,14 +169,16 @@ mod tests {
     fn settings_count_only_if_no_release_is_under_way() {
         for (steps, expected) in [
             (&[("Observing", "Observing"), ("Complete", "Observing")][..], Some(true)),
-            (&[("Complete", "Halted")], Some(true)),
+            (&[("Complete", "Halted")], None),
+            (&[("Complete", "Paused")], Some(false)),
             (&[("Complete", "Observing")], Some(false)),
             (&[("Complete", "Observing"), ("Complete", "Halted")], None),
         ] {
             let mut follower = Follower::default();
             let results = steps.iter().map(|(release, change)| {
                 let record = json!({"format": 1, "revision": "a", "completed": ["a"]});
-                let waves = json!({"phase": release, "record": record, "changes": {"1": {"phase": change}}});
+                let changes = json!({"1": {"phase": change, "nodes": 1}});
+                let waves = json!({"phase": release, "record": record, "changes": changes});
                 let set = json!({"status": {"conditions": [{"type": "WavesRecord", "message": waves.to_string()}]}});
                 follower.see("daemonsets", &set, "till").ok().map(|(done, _)| done)
             });

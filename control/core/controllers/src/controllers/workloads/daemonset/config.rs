@@ -120,7 +120,7 @@ impl<'a> Round<'a> {
             choosers.choices = choices.remove(self.hash).unwrap_or_default();
             if plan.writes.is_empty() {
                 self.keep_copies(stored.versions(status, in_use), history, plan);
-                warnings.extend(self.warnings(&stored, &choosers));
+                warnings.extend(self.warnings(&stored, in_use, &choosers));
             }
             pending
                 .iter()
@@ -305,13 +305,18 @@ impl<'a> Round<'a> {
         objects.filter(|it| it.copy_of.is_some()).collect()
     }
 
-    /// Describes the first few objects that the Pods of the wanted revision do not get as they should.
-    fn warnings(&self, ledger: &Ledger, choosers: &Choosers<'_>) -> Vec<String> {
+    /// Describes the first few objects that Pods do not get as they should.
+    fn warnings(&self, ledger: &Ledger, in_use: &BTreeSet<&str>, choosers: &Choosers<'_>) -> Vec<String> {
         let pods = self.pods().filter(|pod| pod.active() && pod.label(REVISION_HASH) == Some(self.hash));
         let oldest = pods.min_by_key(|pod| pod.created).map(|pod| named_by(pod)).unwrap_or_default();
         let pins = ledger.revisions.get(choosers.wanted()).into_iter().flat_map(|pins| pins.iter());
         let warnings = pins.filter_map(|(id, version)| {
             let name = Name::of(id);
+            if ledger.undone_edits.contains(id) {
+                return Some(format!(
+                    "The last edit of {name} was undone, so the Pods do not get it. Restore the original, or edit it again."
+                ));
+            }
             if ledger.undone.contains_key(id) {
                 return Some(format!(
                     "{name} differs from what came back with this revision, which the Pods keep. Restore the original, \
@@ -334,7 +339,27 @@ impl<'a> Round<'a> {
                 }),
             }
         });
-        warnings.take(WARNINGS_MAX).collect()
+        warnings.chain(self.stranded_edits(ledger, in_use)).take(WARNINGS_MAX).collect()
+    }
+
+    /// Describes the edited objects that only the templates of earlier revisions name.
+    fn stranded_edits(&self, ledger: &Ledger, in_use: &BTreeSet<&str>) -> BTreeSet<String> {
+        let Some(wanted) = ledger.revisions.get(&ledger.wanted) else { return BTreeSet::new() };
+        let earlier = in_use.iter().filter(|name| **name != ledger.wanted).filter_map(|it| ledger.revisions.get(*it));
+        let dropped = earlier.flat_map(|pins| pins.iter()).filter(|(id, _)| !wanted.contains_key(*id));
+        let warnings = dropped.filter_map(|(id, version)| {
+            let name = Name::of(id);
+            let original = self.original(name).filter(|original| !original.is_exempt)?;
+            let is_edited =
+                version.is_empty() || name.copy(self.ctx.cache, self.set, version)?.digest != original.digest;
+            is_edited.then(|| {
+                format!(
+                    "{name} has changed, but no Pod gets that, because only an earlier template names it. Finish or \
+                     undo the rollout."
+                )
+            })
+        });
+        warnings.collect()
     }
 }
 

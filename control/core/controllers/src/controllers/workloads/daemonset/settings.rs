@@ -46,8 +46,16 @@ impl Round<'_> {
             Some(node) if is_held(cache, node) => Some("its Site is held"),
             _ => (spot.fit != Fit::Starts).then_some("it takes no new Pod"),
         };
+        // The Pod of a withdrawn offer has no release, and is about to go.
+        let has_release = |pod: &Pod| {
+            choosers.get(self.revision_of(pod)).is_some()
+                && newest.is_some_and(|newest| newest.label(REVISION_HASH) == pod.label(REVISION_HASH))
+        };
         Seen {
-            release: newest
+            release: pods
+                .clone()
+                .rfind(|pod| has_release(pod))
+                .or(newest)
                 .or(spot.pods.last())
                 .map(|pod| self.revision_of(pod))
                 .filter(|it| choosers.get(it).is_some()),

@@ -1,0 +1,110 @@
+//! Fixed sequences of events that the random ones do not produce. The chain, its settings and some times are drawn.
+//!
+//! Their defects show late or belong to two rollouts, so each has its own check in place of those of `checks`.
+
+use super::till::Till;
+use super::{EDIT_GAP_MS, SITES, Shops};
+use crate::chain::pick;
+use dhow_fleet::waves::{Operation, Phase};
+use std::collections::BTreeSet;
+
+type Story = fn(&mut Shops) -> Result<(), String>;
+
+const STORIES: [Story; 4] = [late_fault, earlier_edit, corrected_release, undone_edit];
+
+impl Shops {
+    pub(super) fn run_story(&mut self) -> Result<(), String> {
+        self.checks.is_story = true;
+        self.wait()?;
+        pick(&mut self.rng, &STORIES)(self)
+    }
+
+    /// Lets each rollout go as far as it can without an administrator.
+    fn wait(&mut self) -> Result<(), String> {
+        self.pass((self.tills.len() as u64 + 2) * 2 * self.settings.pause_ms).map(drop)
+    }
+
+    fn release_template(&mut self) -> u32 {
+        self.store.template = self.version(false);
+        self.store.template
+    }
+
+    fn edit_all(&mut self, is_bad: bool) {
+        self.edit(&(0..self.tills.len()).map(|id| (id, is_bad)).collect::<Vec<_>>());
+    }
+
+    fn expect(&self, holds: bool, what: &str) -> Result<(), String> {
+        if holds { Ok(()) } else { Err(format!("{what}: {:?}", self.store)) }
+    }
+}
+
+/// The defect of a release shows only after all its tills have got new settings.
+fn late_fault(shops: &mut Shops) -> Result<(), String> {
+    let release = shops.release_template();
+    shops.wait()?;
+    let updated = shops.tills.iter().enumerate().filter(|it| it.1.content().is_some_and(|it| it.template == release));
+    shops.edit(&updated.map(|(id, _)| (id, false)).collect::<Vec<_>>());
+    shops.wait()?;
+    shops.defects.insert(release, 0);
+    shops.wait()?;
+    shops.expect(shops.store.status.phase == Phase::Halted, "Counted faults: an edit hides the defect of a release")
+}
+
+/// A release needs settings that a closed or held shop has yet to get.
+fn earlier_edit(shops: &mut Shops) -> Result<(), String> {
+    let site = pick(&mut shops.rng, &SITES[..3]);
+    if shops.rng.chance(1, 2) {
+        shops.held.insert(site);
+    } else {
+        shops.tills.iter_mut().filter(|till| till.site == site).for_each(|till| till.switch(shops.now, false));
+    }
+    shops.edit_all(false);
+    let gap_ms = EDIT_GAP_MS + shops.rng.below(4 * shops.settings.pause_ms);
+    shops.pass(gap_ms)?;
+    let release = shops.release_template();
+    shops.settle(None, |_| false)?;
+    shops.held.clear();
+    shops.tills.iter_mut().for_each(|till| till.switch(shops.now, true));
+    shops.settle(None, |_| false)?;
+    let is_overtaken = shops.checks.started.iter().any(|(_, it)| it.template == release && it.settings == 0);
+    shops.expect(!is_overtaken, "Order of changes: a release overtakes an edit")?;
+    shops.expect(shops.has_finished_release(), "Progress: the release after an edit does not finish")
+}
+
+/// A release brings wrong settings for all tills, which the administrator corrects when it has halted.
+fn corrected_release(shops: &mut Shops) -> Result<(), String> {
+    shops.edit_all(true);
+    shops.release_template();
+    shops.wait()?;
+    shops.edit_all(false);
+    shops.wait()?;
+    shops.store.controls.resumed = Some(shops.store.status.record.attempt.to_string());
+    shops.settle(None, |_| false)?;
+    let harmed = shops.checks.started.iter().filter(|(_, it)| shops.defects.contains_key(&it.settings));
+    let harmed: BTreeSet<&str> = harmed.map(|(site, _)| *site).collect();
+    shops.expect(harmed.len() == 1, "Order of changes: a till gets settings that were corrected")?;
+    shops.expect(shops.has_finished_release(), "Progress: the corrected release does not finish")
+}
+
+/// The administrator undoes an edit at some time of its first wave, leaves the originals, and begins a release.
+fn undone_edit(shops: &mut Shops) -> Result<(), String> {
+    shops.release_template();
+    shops.settle(None, |_| false)?;
+    let is_bad = shops.rng.chance(1, 2);
+    shops.edit_all(is_bad);
+    let gap_ms = shops.rng.below(shops.settings.pause_ms);
+    shops.pass(gap_ms)?;
+    if shops.store.status.pending_edits.is_some() {
+        let is_applied = shops.store.operate(Operation::Undo);
+        shops.expect(!is_applied, "No way back: an undo ignores a pending edit")?;
+        shops.pass(EDIT_GAP_MS)?;
+    }
+    let is_applied = shops.store.operate(Operation::Undo);
+    shops.expect(is_applied, "No way back: the undo of an edit applies to the release")?;
+    shops.wait()?;
+    shops.release_template();
+    shops.settle(None, |_| false)?;
+    let is_undone = |till: &Till| till.content().is_some_and(|it| it.settings == 0);
+    shops.expect(shops.tills.iter().all(is_undone), "Lasting undo: a release brings undone settings back")?;
+    shops.expect(shops.has_finished_release(), "Progress: the release after an undo does not finish")
+}
