@@ -26,6 +26,7 @@ use dhow_tasks::{Shares, boxed};
 
 use call::CallFailure;
 use data::{Data, WitType};
+use drivers::Pool;
 use handler::{Body, Function, Handler};
 use health::HealthCheck;
 use types::Type;
@@ -47,6 +48,7 @@ pub struct Interface {
     /// The error types that can express a [`CallFailure`].
     pub(crate) errors: Vec<(Type, ConvertFailure)>,
     health_checks: Vec<HealthCheck>,
+    pool: Pool,
     wit: Option<wit::Source>,
     serial: Option<Arc<serial::Device>>,
 }
@@ -85,10 +87,17 @@ impl Interface {
             counted: Vec::new(),
             errors: Vec::new(),
             health_checks: Vec::new(),
+            pool: Pool::Embedder,
             wit: None,
             serial: None,
         };
         empty.on_failure(|failure| failure.to_string()).on_failure(drop)
+    }
+
+    /// For the node's own devices, whose threads no embedder's driver can occupy. They must spawn no task that blocks.
+    #[doc(hidden)]
+    pub fn built_in(name: &str) -> Self {
+        Self { pool: Pool::Node, ..Self::new(name) }
     }
 
     /// Adds the text of a WIT package. The node does not start unless the functions and resources are exactly those
@@ -108,7 +117,7 @@ impl Interface {
     #[must_use]
     pub fn function<P, H: Handler<P>>(self, name: impl Into<String>, handler: H) -> Self {
         let start = Arc::new(move |call, arguments| handler.start(call, arguments));
-        let body = Body::Driver { start, timeout: Some(CALL_MAX), threads: Shares::new(THREADS_MAX) };
+        let body = Body::Driver { start, timeout: Some(CALL_MAX), pool: self.pool, threads: Shares::new(THREADS_MAX) };
         self.with(Function { name: name.into(), ty: Some(H::ty()), body })
     }
 

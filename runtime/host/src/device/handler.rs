@@ -7,7 +7,7 @@ use dhow_tasks::{BoxFuture, Shares, boxed};
 
 use super::call::{Call, CallFailure};
 use super::data::{Data, WitType};
-use super::drivers::{self, Work};
+use super::drivers::{self, Pool, Work};
 use super::types::{Kind, Type};
 
 /// The values in a call's arguments, and in its result. Wasmtime takes about 50 bytes for each.
@@ -77,7 +77,7 @@ pub(crate) struct Function {
 #[derive(Clone)]
 pub(super) enum Body {
     /// The embedder's code, which runs in [`drivers`].
-    Driver { start: StartDriver, timeout: Option<Duration>, threads: Shares },
+    Driver { start: StartDriver, timeout: Option<Duration>, pool: Pool, threads: Shares },
     /// Our own code, which runs in the guest's task. It gets the import's type, and its error ends the instance.
     Direct(StartDirect),
 }
@@ -94,14 +94,14 @@ pub(crate) enum Fault {
 
 impl Function {
     pub(crate) async fn call(&self, call: Call, arguments: Vec<Data>, ty: &Type) -> Result<Data, Fault> {
-        let (start, timeout, threads) = match &self.body {
-            Body::Driver { start, timeout, threads } => (start, *timeout, threads),
+        let (start, timeout, pool, threads) = match &self.body {
+            Body::Driver { start, timeout, pool, threads } => (start, *timeout, *pool, threads),
             Body::Direct(start) => return start(call, arguments, ty).await.map_err(Fault::Trap),
         };
         if arguments.iter().map(Data::size).sum::<usize>() > VALUES_MAX {
             return Err(Fault::Failure(CallFailure::TooLarge));
         }
-        let mut work = Work::new(start(call.clone(), arguments));
+        let mut work = Work::in_pool(pool, start(call.clone(), arguments));
         call.container().track(&mut work);
         let result = drivers::run(work, threads, &call.caller().namespace, timeout).await.map_err(Fault::Failure)?;
         if result.size() > VALUES_MAX { Err(Fault::Failure(CallFailure::TooLarge)) } else { Ok(result) }

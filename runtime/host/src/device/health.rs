@@ -7,7 +7,7 @@ use dhow_tasks::{BoxFuture, Duties, Shares, boxed};
 
 use super::Interface;
 use super::data::{Data, WitType};
-use super::drivers::{self, CHORE_MAX, Work};
+use super::drivers::{self, CHORE_MAX, Pool, Work};
 
 /// The pause between two checks of a device.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -25,17 +25,17 @@ pub fn health_checks(interfaces: &[Interface], duties: &Duties) -> Vec<BoxFuture
     for interface in interfaces {
         for check in &interface.health_checks {
             let duty = format!("the device `{}` of `{}`", check.device, interface.name);
-            tasks.push(boxed(watch(check.clone(), duty, duties.clone())));
+            tasks.push(boxed(watch(check.clone(), interface.pool, duty, duties.clone())));
         }
     }
     tasks
 }
 
-async fn watch(check: HealthCheck, duty: String, duties: Duties) {
+async fn watch(check: HealthCheck, pool: Pool, duty: String, duties: Duties) {
     // A check that hangs keeps this thread, and the later ones time out.
     let thread = Shares::new(1);
     loop {
-        let outcome = drivers::run(Work::new((check.start)()), &thread, "", Some(CHORE_MAX)).await;
+        let outcome = drivers::run(Work::in_pool(pool, (check.start)()), &thread, "", Some(CHORE_MAX)).await;
         let problem = match outcome {
             Ok(data) => Result::<(), String>::from_data(data).and_then(Result::err),
             Err(failure) => Some(failure.to_string()),

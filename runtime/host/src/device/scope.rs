@@ -14,7 +14,7 @@ use tokio::sync::{SetOnce, watch};
 
 use super::Interface;
 use super::data::Data;
-use super::drivers::{self, CHORE_MAX, Offloaded, Work};
+use super::drivers::{self, CHORE_MAX, Offloaded, Pool, Work};
 
 /// The time for a container's abandoned calls and its resources to be dropped, before its clean-up begins anyway.
 const SETTLE_MAX: Duration = Duration::from_secs(1);
@@ -78,7 +78,7 @@ impl Scope {
     fn add_clean_up(&self, work: Work) {
         match &mut *self.0.held.lock() {
             Some(held) => held.clean_ups.push(work),
-            None => drop(drivers::runtime().spawn(boxed(clean_up(vec![work])))),
+            None => drop(drivers::spawn_chore(clean_up(vec![work]))),
         }
     }
 
@@ -103,13 +103,13 @@ impl Scope {
             return;
         }
         let inner = self.0.clone();
-        drivers::runtime().spawn(boxed(async move {
+        drivers::spawn_chore(async move {
             tokio::time::timeout(SETTLE_MAX, inner.users.closed()).await.ok();
             clean_up(std::mem::take(&mut held.clean_ups)).await;
-            join_all(held.values.drain(..).map(|value| Offloaded::new(value).discard())).await;
+            join_all(held.values.drain(..).map(|value| Offloaded::in_pool(Pool::Embedder, value).discard())).await;
             drop(held);
             inner.ended.set(()).ok();
-        }));
+        });
     }
 }
 
@@ -169,7 +169,7 @@ impl Drop for PodLease {
         if !self.0.own.0.ended.initialized() {
             // Keeps it listed, so that a node that stops now waits for the clean-up.
             let pod = self.0.clone();
-            drivers::runtime().spawn(boxed(async move { pod.own.end().await }));
+            drivers::spawn_chore(async move { pod.own.end().await });
         }
     }
 }
@@ -206,5 +206,62 @@ impl PodScopes {
         let Some(pods) = &self.0 else { return };
         let pods: Vec<_> = pods.lock().values().filter_map(Weak::upgrade).collect();
         join_all(pods.iter().map(|pod| pod.own.end())).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Barrier;
+
+    use super::*;
+
+    const PATIENCE: Duration = Duration::from_secs(20);
+
+    /// Its destructor blocks while the lock is held for writing.
+    struct Stuck(Arc<tokio::sync::RwLock<()>>);
+
+    impl Drop for Stuck {
+        fn drop(&mut self) {
+            drop(self.0.blocking_read());
+        }
+    }
+
+    async fn cleans_up() -> bool {
+        let done = Arc::new(SetOnce::new());
+        let noted = done.clone();
+        let scope = Scope::new(None);
+        scope.on_end(async move { noted.set(()).unwrap() });
+        tokio::time::timeout(PATIENCE, scope.end()).await.is_ok() && done.initialized()
+    }
+
+    #[tokio::test]
+    async fn a_task_that_blocks_delays_no_clean_up() {
+        let barrier = Arc::new(Barrier::new(2));
+        let in_task = barrier.clone();
+        let task = async move {
+            in_task.wait();
+            in_task.wait();
+        };
+        Scope::new(None).on_end(async move { drop(tokio::spawn(task)) });
+        barrier.wait();
+        let has_cleaned_up = cleans_up().await;
+        let pause = async {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            Data::Unit
+        };
+        let paused = drivers::run(Work::in_pool(Pool::Node, boxed(pause)), &Shares::new(1), "", Some(PATIENCE)).await;
+        barrier.wait();
+        assert!(has_cleaned_up);
+        assert!(paused.is_ok(), "the timers of the node's own devices stand still");
+    }
+
+    #[tokio::test]
+    async fn destructors_that_block_delay_no_clean_up() {
+        let lock = Arc::new(tokio::sync::RwLock::new(()));
+        let _held = lock.write().await;
+        for _ in 0..drivers::THREADS_MAX {
+            drop(Offloaded::new(Stuck(lock.clone())));
+        }
+        assert!(cleans_up().await);
     }
 }
