@@ -159,3 +159,24 @@ async fn events_wait_for_their_pod_within_limits_and_cross_as_bytes() {
     drop((pod, other, net));
     until(|| queue.send("uid-2", "late") == Err(SendError::NotListening)).await;
 }
+
+#[tokio::test]
+async fn the_values_of_an_untyped_function_count_against_the_memory_limit() {
+    let queue = EventQueue::new();
+    let bus = HostInterface::new("example:device/bus@0.1.0")
+        .events("next", &queue)
+        .function("swap", |_| Ok(Value::List(Vec::new())));
+    let rig = Rig::with(|config| config.interfaces = vec![bus]);
+    let program = rig.load_wat(RELAY).await.unwrap();
+    let net = Net::new();
+    let pod = net.pod(2);
+    // The first run creates the Pod's queue.
+    for (event_bytes, completes) in [(None, true), (Some(16), true), (Some(4 << 20), false)] {
+        if let Some(bytes) = event_bytes {
+            queue.send("uid-2", vec![7; bytes]).unwrap();
+        }
+        let spec = ContainerSpec { bounds: memory_limit(32 << 20), ..spec(&[]) };
+        let exit = rig.start(&program, spec, pod.clone()).wait().await;
+        assert_eq!(exit.reason == ExitReason::Completed, completes, "{event_bytes:?}: {exit:?}");
+    }
+}

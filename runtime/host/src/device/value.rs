@@ -21,7 +21,7 @@ pub enum Value {
     /// No result, or an empty `option`.
     None,
     Bool(bool),
-    /// `u8` to `u64` and `s8` to `s64`. A `u64` keeps its bits, as with `as i64` and `as u64`.
+    /// `u8` to `u64` and `s8` to `s64`. A number that does not fit on the other side ends the calling program.
     Integer(i64),
     /// `f32` and `f64`
     Float(f64),
@@ -205,7 +205,10 @@ fn to_value(data: Data, ty: &Type) -> Result<Value, String> {
         (_, Data::Unit) => Value::None,
         (_, Data::Bool(value)) => Value::Bool(value),
         (_, Data::Signed(value)) => Value::Integer(value),
-        (_, Data::Unsigned(value)) => Value::Integer(value.cast_signed()),
+        (_, Data::Unsigned(value)) => Value::Integer(
+            i64::try_from(value)
+                .map_err(|_| format!("a `Value` cannot hold {value}; implement the function in an `Interface`"))?,
+        ),
         (_, Data::Float(value)) => Value::Float(value),
         (_, Data::Char(value)) => Value::Text(value.to_string()),
         (_, Data::Text(value)) => Value::Text(value),
@@ -237,7 +240,7 @@ fn to_data(value: Value, ty: &Type) -> Result<Data, String> {
         (Kind::S32, Value::Integer(value)) => integer::<i32>(value)?,
         (Kind::U32, Value::Integer(value)) => integer::<u32>(value)?,
         (Kind::S64, Value::Integer(value)) => Data::Signed(value),
-        (Kind::U64, Value::Integer(value)) => Data::Unsigned(value.cast_unsigned()),
+        (Kind::U64, Value::Integer(value)) => integer::<u64>(value)?,
         (Kind::F32 | Kind::F64, Value::Float(value)) => Data::Float(value),
         (Kind::String, Value::Text(value)) => Data::Text(value),
         (Kind::Char, Value::Text(ref text)) if let Ok(value) = text.parse() => Data::Char(value),
@@ -268,4 +271,21 @@ fn to_data(value: Value, ty: &Type) -> Result<Data, String> {
 
 fn integer<T: TryFrom<i64> + WitType>(value: i64) -> Result<Data, String> {
     T::try_from(value).map(T::into_data).map_err(|_| format!("the device returned {value}, which is out of range"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_integer_keeps_its_value_or_is_refused() {
+        for (kind, number, fits) in
+            [(Kind::U64, i64::MAX, true), (Kind::U64, -1, false), (Kind::S64, -1, true), (Kind::U8, 256, false)]
+        {
+            let ty = Type::simple(kind);
+            let back = to_data(Value::Integer(number), &ty).and_then(|data| to_value(data, &ty));
+            assert_eq!(back.ok(), fits.then_some(Value::Integer(number)), "{number} as {ty}");
+        }
+        assert!(to_value(Data::Unsigned(u64::MAX), &Type::simple(Kind::U64)).is_err());
+    }
 }

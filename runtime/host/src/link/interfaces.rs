@@ -89,10 +89,12 @@ fn link_function(instance: &mut LinkerInstance<'_, Guest>, binding: Arc<Binding>
         });
     }
     // Wasmtime's dynamic calls make a value of each byte, so the usual types of large transfers are linked statically.
-    if function_type::<Vec<u8>, std::result::Result<Vec<u8>, String>>().implements(&binding.ty) {
+    // An untyped function makes such values too, and only a dynamic call counts them against the container's limit.
+    let is_typed = binding.function.ty.is_some();
+    if is_typed && function_type::<Vec<u8>, std::result::Result<Vec<u8>, String>>().implements(&binding.ty) {
         return link_static::<Vec<u8>, std::result::Result<Vec<u8>, String>>(instance, name, binding);
     }
-    if function_type::<u32, Option<Vec<u8>>>().implements(&binding.ty) {
+    if is_typed && function_type::<u32, Option<Vec<u8>>>().implements(&binding.ty) {
         return link_static::<u32, Option<Vec<u8>>>(instance, name, binding);
     }
     instance.func_new_async(name, move |mut store, _, parameters, results| {
