@@ -39,8 +39,9 @@ const RESTART_STATUS_WAIT: Duration = Duration::from_millis(400);
 
 /// A running node agent. Call [`stop`](Self::stop) to shut it down in order.
 ///
-/// Dropping it kills the Pods' containers at once, and stops the rest in the background. The data directory stays locked
-/// until the containers have ended.
+/// Dropping it kills the Pods' containers, and blocks for up to 5 s until they have ended and their interfaces have cleaned
+/// up. The rest stops in the background. The data directory stays locked until the containers have ended.
+#[must_use = "dropping a node stops it; keep it in a variable"]
 pub struct Node {
     name: NodeName,
     pods: Arc<Pods>,

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::RecvTimeoutError;
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread;
 use std::time::{Duration, SystemTime};
@@ -52,6 +53,8 @@ const DORMANT_AFTER: Duration = Duration::from_secs(5);
 const BUSY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long containers have to end at shutdown after they were killed.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
+/// How long [`Engine::close`] blocks. It takes milliseconds, unless a driver is slow or hangs.
+const CLOSE_MAX: Duration = Duration::from_secs(5);
 
 /// How the engine is set up.
 #[derive(Clone, Debug)]
@@ -388,6 +391,9 @@ impl Engine {
     }
 
     /// Kills all containers, also those that start later, and drops `held` when they have ended. It needs no runtime.
+    ///
+    /// Blocks until then, for at most 5 s, because the process may exit next, and interfaces must first leave their hardware
+    /// in a safe state.
     pub fn close(&self, held: Box<dyn Send>) {
         let mut containers = self.inner.containers.lock();
         containers.is_closed = true;
@@ -395,10 +401,16 @@ impl Engine {
         drop(containers);
         running.iter().for_each(Container::kill);
         let engine = self.clone();
+        #[expect(clippy::disallowed_methods, reason = "it carries no message")]
+        let (unfinished, finished) = std::sync::mpsc::channel::<()>();
         self.runtime().spawn(dhow_tasks::boxed(async move {
             engine.shutdown().await;
             drop(held);
+            drop(unfinished);
         }));
+        if finished.recv_timeout(CLOSE_MAX) == Err(RecvTimeoutError::Timeout) {
+            tracing::warn!("the containers of a dropped node did not end in time");
+        }
     }
 
     pub(crate) fn register(&self, container: Container) -> u64 {

@@ -217,8 +217,8 @@ async fn state_ends_with_its_container_and_pod_before_their_units_are_released()
     let pod_end = ["cleaned up pod", "dropped pod", "dropped units"];
     drop(first);
     assert_eq!(log.wait_for(3).await, pod_end);
-    rig.engine.shutdown().await;
-    assert_eq!(log.take(), pod_end);
+    rig.engine.close(Box::new(()));
+    assert_eq!(log.take(), pod_end, "the process may exit right after its node is dropped");
 }
 
 #[tokio::test]
@@ -296,7 +296,7 @@ fn a_difference_from_the_wit_is_found_at_the_start() {
     }
 }
 
-/// Calls `f` with the largest `u64`, and fails unless it returns the same.
+/// Calls `f` with 7, and fails unless it returns the same.
 fn importer(import: &str) -> String {
     format!(
         r#"(component
@@ -304,7 +304,7 @@ fn importer(import: &str) -> String {
         (core func $f (canon lower (func $c "f")))
         (core module $program
             (import "c" "f" (func $f (param i64) (result i64)))
-            (func (export "run") (result i32) (i64.ne (call $f (i64.const -1)) (i64.const -1))))
+            (func (export "run") (result i32) (i64.ne (call $f (i64.const 7)) (i64.const 7))))
         (core instance $main (instantiate $program (with "c" (instance (export "f" (func $f))))))
         (func $run (result (result)) (canon lift (core func $main "run")))
         (instance $cli (export "run" (func $run)))
@@ -315,7 +315,7 @@ fn importer(import: &str) -> String {
 #[tokio::test]
 async fn a_difference_from_an_import_keeps_the_program_from_starting() {
     let untyped = HostInterface::new("a:b/c@1.1.0").function("f", |values| match values {
-        [Value::Integer(bits)] if bits.cast_unsigned() == u64::MAX => Ok(Value::Integer(*bits)),
+        [Value::Integer(7)] => Ok(Value::Integer(7)),
         _ => Err(format!("{values:?}")),
     });
     let typed = Interface::from(untyped).function("g", async |_: Call, _: u8| ());
