@@ -33,10 +33,10 @@ struct Handle {
 /// Offers each line as one unit of its own resource.
 pub(crate) fn new(settings: &[GpioLine]) -> Interface {
     let lines: Arc<[Arc<Line>]> = settings.iter().cloned().map(Line::new).collect();
-    let mut interface = Interface::new("dhow:gpio/lines@0.1.0");
+    let mut interface = Interface::built_in("dhow:gpio/lines@0.1.0");
     for line in lines.iter().cloned() {
         let name = line.settings.name.clone();
-        let check = async move || line.is_high().await.map(drop).map_err(|fault| fault.to_string());
+        let check = async move || line.check().await.map_err(|fault| fault.to_string());
         interface = interface.counted(format!("{RESOURCE_PREFIX}{name}"), 1);
         interface = interface.health_check(name, check);
     }

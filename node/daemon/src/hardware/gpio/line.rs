@@ -54,6 +54,12 @@ impl Line {
         self.worker.run(move || line.with_pin(|pin| pin.is_high())).await
     }
 
+    /// Fails if the line cannot be read.
+    pub(super) async fn check(self: &Arc<Self>) -> Result<(), Fault> {
+        let line = self.clone();
+        self.worker.check(move || line.with_pin(|pin| pin.is_high().map(drop))).await
+    }
+
     /// Starts a container's use of the line. Earlier edges are discarded.
     pub(super) fn lease(self: &Arc<Self>) -> Arc<Lease> {
         if let Some(claim) = self.current().filter(|claim| claim.pin().has_edges()) {

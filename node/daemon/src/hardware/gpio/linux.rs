@@ -31,15 +31,27 @@ pub(super) fn claim(line: &GpioLine) -> io::Result<Box<dyn Pin>> {
     }
     let mut config = config(line.direction);
     let file = match request(&chip, line.number, &config) {
-        // The chip has no interrupt for this line, as is common for port expanders.
-        Err(error) if config.flags.contains(EDGES) && Errno::from_io_error(&error) == Some(Errno::NXIO) => {
+        Err(error) if config.flags.contains(EDGES) && lacks_interrupt(&error) => {
             config.flags.remove(EDGES);
-            request(&chip, line.number, &config)?
+            let is_debounced = matches!(line.direction, Direction::Input { debounce_ms: Some(_), .. });
+            match request(&chip, line.number, &config) {
+                Err(error) if is_debounced && lacks_interrupt(&error) => {
+                    return Err(io::Error::other(
+                        "its chip cannot debounce it without an interrupt; remove `debounce`",
+                    ));
+                }
+                requested => requested?,
+            }
         }
         requested => requested?,
     };
     rustix::io::ioctl_fionbio(&file, true)?;
     Ok(Box::new(Requested { file, has_edges: config.flags.contains(EDGES) }))
+}
+
+/// Returns whether a request has failed because the line has no interrupt, as is common for port expanders.
+fn lacks_interrupt(error: &io::Error) -> bool {
+    Errno::from_io_error(error) == Some(Errno::NXIO)
 }
 
 fn config(direction: Direction) -> LineConfig {

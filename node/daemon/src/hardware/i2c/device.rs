@@ -50,7 +50,7 @@ impl Device {
             let I2cDevice { bus, addresses, connect, .. } = &device.settings;
             Ok(addresses.iter().try_for_each(|address| connect(bus, *address).map(drop))?)
         };
-        self.worker.run(open_all).await?;
+        self.worker.check(open_all).await?;
         match &*self.failures.lock() {
             Some(failures) if failures.is_recent() && failures.is_lasting() => Err(failures.fault.clone()),
             _ => Ok(()),
@@ -81,6 +81,10 @@ impl Device {
     }
 
     fn note(&self, fault: Option<&Fault>) {
+        // The program has asked for too much, which says nothing about the device.
+        if matches!(fault, Some(Fault::Unsupported(_))) {
+            return;
+        }
         let mut failures = self.failures.lock();
         let earlier = failures.take().filter(Failures::is_recent);
         let last = Instant::now();
@@ -155,6 +159,10 @@ mod tests {
             assert_eq!(device.check().await.err(), shown, "{address} {errno:?}");
         }
         tokio::time::advance(FAILURES_KEPT).await;
+        for _ in 0..FAILURES_MIN {
+            assert!(matches!(write(0x48, Some(Errno::OPNOTSUPP)).await, Some(Fault::Unsupported(_))));
+            tokio::time::advance(FAILING_MIN).await;
+        }
         assert_eq!(device.check().await, Ok(()));
         for _ in 0..100 {
             write(0x48, Some(Errno::NXIO)).await;

@@ -33,7 +33,7 @@ type Handle = Arc<Device>;
 /// Offers each device as one unit of its own resource.
 pub(crate) fn new(settings: &[I2cDevice]) -> Interface {
     let devices: Arc<[Arc<Device>]> = settings.iter().cloned().map(Device::new).collect();
-    let mut interface = Interface::new("dhow:i2c/devices@0.1.0");
+    let mut interface = Interface::built_in("dhow:i2c/devices@0.1.0");
     for device in devices.iter().cloned() {
         let name = device.settings.name.clone();
         let check = async move || device.check().await.map_err(|fault| fault.to_string());
