@@ -251,7 +251,12 @@ impl Registration {
     }
 
     async fn patch_metadata(&self) -> Result<Tree, ClientError> {
-        self.client.patch(&self.path(), PatchType::Merge, &json!({"metadata": self.metadata()})).await
+        let mut metadata = self.metadata();
+        // Left by an earlier program, the label would keep Dhow's own updates from this node.
+        if !self.labels.contains_key(dhow_fleet::FIRMWARE_LABEL) {
+            metadata["labels"][dhow_fleet::FIRMWARE_LABEL] = Tree::Null;
+        }
+        self.client.patch(&self.path(), PatchType::Merge, &json!({"metadata": metadata})).await
     }
 
     /// Records a restart if an earlier agent has written the Node's status.
