@@ -52,6 +52,8 @@ fn check(cluster: &Cluster, volumes: &[&str]) {
         };
         let running = count("/containerStatuses/0/ready", "true");
         let refused = count("/containerStatuses/0/state/waiting/message", "raise the agent's limit of open files");
+        // The last containers that get their mounts can leave no descriptor for their hooks.
+        let refused = refused + count("/containerStatuses/0/state/waiting/reason", "CrashLoopBackOff");
         let unscheduled = count("/conditions", "Too many pods");
         let is_settled = running + refused + unscheduled == REPLICAS && running >= 64 && unscheduled > 0;
         let is_settled = is_settled && (refused == 0) == volumes.is_empty();
