@@ -64,12 +64,17 @@ impl LastKnown {
         });
     }
 
-    fn local_volumes(&self) -> impl Iterator<Item = (String, String)> {
+    /// Returns the claims of the saved `local` volumes, with their directories.
+    pub(super) fn local_volumes(&self) -> impl Iterator<Item = (String, String)> {
         // Only PersistentVolumes have no namespace.
         let volumes = self.keys(&format!("{OBJECTS}/")).into_iter().filter_map(|key| self.object::<Tree>(&key));
-        volumes.filter(|volume| volume["spec"]["csi"]["driver"] == LOCAL_DRIVER).map(|volume| {
+        volumes.filter(|volume| volume["spec"]["csi"]["driver"] == LOCAL_DRIVER).filter_map(|volume| {
             let [namespace, name] = ["namespace", "name"].map(|field| meta::text(&volume["spec"]["claimRef"], field));
-            (format!("{namespace}/{name}"), meta::text(&volume, "spec.csi.volumeHandle").to_owned())
+            // An earlier volume of the claim stays in the saved state for a while.
+            let claim: Tree = self.object(&Source::Claim.key(namespace, name))?;
+            let handle = meta::text(&volume, "spec.csi.volumeHandle").to_owned();
+            (meta::text(&claim, "spec.volumeName") == meta::name(&volume))
+                .then(|| (format!("{namespace}/{name}"), handle))
         })
     }
 
@@ -135,11 +140,12 @@ impl LastKnown {
     /// Returns what an adoption needs of the kept Pod of a DaemonSet.
     pub(crate) fn evidence(&self, namespace: &str, set: &str) -> Option<Evidence> {
         let kept = self.kept_pods().into_iter().find(|pod| daemon_set_of(pod) == Some((namespace, set)))?;
-        let template = revision_name(&kept).and_then(|name| self.object(&Source::Template.key(namespace, &name)));
+        let saved: Option<Evidence> =
+            revision_name(&kept).and_then(|name| self.object(&Source::Template.key(namespace, &name)));
         let Version { pod, contents } = self.version_of(&kept);
         let maps = contents.into_iter().filter(|((resource, _), _)| *resource == Source::ConfigMap.plural());
         let config_maps = maps.map(|((_, name), content)| (name, content)).collect();
-        Some(Evidence { pod, template: template.unwrap_or_default(), config_maps })
+        Some(Evidence { pod, config_maps, ..saved.unwrap_or_default() })
     }
 
     /// Returns the directory that a claim had before the restore, unless the store knows that volume.

@@ -36,6 +36,19 @@ fn a_released_state_file_opens_and_the_first_list_replaces_it() {
 }
 
 #[test]
+fn a_claim_keeps_the_directory_of_its_present_volume() {
+    let dir = tempfile::tempdir().unwrap();
+    let known = open(dir.path(), &KeepSecrets::No);
+    for name in ["a", "b", "c"] {
+        let csi = json!({"driver": dhow_agent::volumes::LOCAL_DRIVER, "volumeHandle": name});
+        let spec = json!({"csi": csi, "claimRef": {"namespace": "ns", "name": "ledger"}});
+        known.put_object(sources::Source::Volume.key("", name), &json!({"metadata": {"name": name}, "spec": spec}));
+    }
+    known.put_object(sources::Source::Claim.key("ns", "ledger"), &json!({"spec": {"volumeName": "b"}}));
+    assert_eq!(Vec::from_iter(known.local_volumes()), [("ns/ledger".to_owned(), "b".to_owned())]);
+}
+
+#[test]
 fn secrets_are_encrypted_and_leave_the_disk_with_their_pod_their_key_or_the_flag() {
     let (dir, secret) = (tempfile::tempdir().unwrap(), json!({"data": {"word": "plain-word"}}));
     let (dir, key_file) = (dir.path(), dir.path().join("other.key"));
