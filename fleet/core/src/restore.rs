@@ -8,7 +8,7 @@ mod adopt;
 mod report;
 mod verdict;
 
-pub use adopt::{AdoptError, Adoption, Evidence, Witness, adopt, changes};
+pub use adopt::{AdoptError, Adoption, Evidence, Stored, Witness, adopt, changes};
 pub use report::{BYTES_MAX, Kept, can_keep};
 pub use verdict::{Mark, Verdict, Version, judge, sources, stand_in};
 

@@ -137,6 +137,11 @@ impl VolumeAccess {
         let failed = |why: String| (name.clone(), why);
         let (node, Source { place, is_unused }) = (data.node().map_err(failed)?.to_owned(), data.source);
         match (transfer::has(&self.streams, &node, place.clone()).await.map_err(failed)?, is_unused) {
+            (false, true) if self.is_withheld(&name) => {
+                return Err(failed(format!(
+                    "a Pod that node {node} has kept since a restore has its data; see `dhow status`"
+                )));
+            }
             (false, true) => return Ok(None),
             (false, false) => return Err(failed(format!("its data is missing on node {node}"))),
             (true, false) => {}
@@ -150,6 +155,16 @@ impl VolumeAccess {
             }
         }
         Ok(Some(Available { name, node, source: Source { place, is_unused: false } }))
+    }
+
+    /// Whether a Pod with the volume's claim is withheld, so that the data is still in the claim's former directory.
+    fn is_withheld(&self, name: &VolumeName) -> bool {
+        let pods: Vec<_> = self.streams.store.replica.state().list("pods", Some(&name.namespace)).cloned().collect();
+        let has_claim = |pod: &&Arc<Object>| {
+            let volumes = pod.part("spec.volumes");
+            volumes.as_array().into_iter().flatten().any(|it| it["persistentVolumeClaim"]["claimName"] == *name.claim)
+        };
+        pods.iter().filter(has_claim).any(|pod| meta::condition(&pod.tree(), dhow_fleet::restore::WITHHELD).is_some())
     }
 
     /// Returns the archives of the volumes, to be read on a blocking thread. Each is taken when its turn comes.

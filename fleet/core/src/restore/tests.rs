@@ -104,48 +104,71 @@ fn template(image: &str, change: &Tree) -> Tree {
     template
 }
 
-/// Each device is a name, an image, and the name and content of a ConfigMap.
-fn adopted(devices: &[(&str, &str, &str, &str)], from: Option<&str>, change: &Tree) -> String {
-    let set = json!({"metadata": {"name": "till"}, "spec": {"template": template("v1", &Tree::Null)}});
+/// Each device is a name, an image, and the name and content of a ConfigMap. The image `vN` was applied on day N.
+/// The store has `v2`, a Pod for each device and each of the `others`, and the ConfigMaps `map` and `foreign`.
+fn adopted(devices: &[(&str, &str, &str, &str)], others: &[&str], from: Option<&str>, change: &Tree) -> String {
+    let set = json!({"metadata": {"name": "till"}, "spec": {"template": template("v2", &Tree::Null)}});
+    let applied = |image: &str| format!("2026-01-0{}T00:00:00Z", &image[1..]);
     let evidence = |(_, image, map, content): &(&str, &str, &str, &str)| Evidence {
+        pod: json!({"metadata": {"labels": {REVISION_HASH: image}}}),
         template: template(image, change),
+        applied: applied(image),
         config_maps: BTreeMap::from([((*map).to_owned(), json!({"data": content}))]),
-        ..Evidence::default()
     };
     let evidence: Vec<Evidence> = devices.iter().map(evidence).collect();
-    let witnesses = devices.iter().zip(&evidence);
-    let witnesses =
-        witnesses.map(|((node, ..), evidence)| Witness { device: Device { node, site: Some("s") }, evidence });
-    match adopt(&set, &witnesses.collect::<Vec<_>>(), from) {
-        Ok(Adoption { template, config_maps, .. }) => {
-            let maps: Vec<String> = config_maps.iter().map(|(name, it)| format!("{name}={}", it["data"])).collect();
-            format!("{} {}", meta::text(&template["spec"]["containers"][0], "image"), maps.join(" ").replace('"', ""))
+    let names = devices.iter().map(|(node, ..)| node).chain(others);
+    let devices: Vec<Device<'_>> = names.map(|node| Device { node, site: Some("s") }).collect();
+    let witnesses = devices.iter().zip(&evidence).map(|(device, evidence)| Witness { device: *device, evidence });
+    let config_maps = ["map", "foreign"].map(|name| (name.to_owned(), json!({"data": "0", "binaryData": null}))).into();
+    let applied = Time::parse(&applied("v2")).ok();
+    let stored = Stored { set: &set, applied, devices: &devices, config_maps: &config_maps };
+    match adopt(stored, &witnesses.collect::<Vec<_>>(), from) {
+        Ok(Adoption { template, config_maps, left_out, .. }) => {
+            let mut words = vec![meta::text(&template["spec"]["containers"][0], "image").to_owned()];
+            words.extend(config_maps.iter().map(|(name, it)| format!("{name}={}", it["data"])));
+            words.extend(left_out.keys().map(|what| format!("without {what}")));
+            words.join(" ").replace('"', "")
         }
         Err(error) => error.to_string(),
     }
 }
 
 #[test]
+fn a_late_device_takes_no_other_device_back() {
+    for (device, from, expected) in [
+        (("c", "v1", "map-1f.node.c", "7"), None, "v2 map.node.c=7 without the template v1"),
+        (("c", "v1", "map-1f", "7"), None, "v2 without the template v1"),
+        (("c", "v2", "map-1f", "7"), None, "v2 map.node.c=null without ConfigMap map"),
+        (("c", "v2", "map-1f", "0"), None, "v2 map.node.c=null"),
+        (("c", "v2", "map-1f", "7"), Some("c"), "v2 map=7 map.node.c=null"),
+        (("c", "v1", "map-1f", "7"), Some("c"), "v1 map=7 map.node.c=null"),
+        (("c", "v3", "map-1f", "7"), None, "v3 map=7 map.node.c=null"),
+    ] {
+        assert_eq!(adopted(&[device], &["a"], from, &Tree::Null), expected, "{device:?}");
+    }
+}
+
+#[test]
 fn an_adoption_takes_only_what_a_device_may_have_a_say_in() {
-    let own = ("a", "v2", "map-1f.node.a", "7");
+    let own = ("a", "v3", "map-1f.node.a", "7");
     for (devices, from, expected) in [
-        (&[own, ("b", "v2", "map-2e", "1")][..], None, "v2 map=1 map.node.a=7 map.node.b=null"),
-        (&[("b", "v1", "map.node.b", "3"), own], None, "v2 map.node.a=7 map.node.b=3"),
-        (&[("b", "v1", "map-2e", "3"), own], None, "v2 map.node.a=7"),
-        (&[("b", "v1", "map-x", "3")], None, "v1 map-x=3"),
-        (&[own, ("b", "v2", "map-1f.node.a", "0")], None, "v2 map.node.a=7"),
-        (&[own, ("b", "v2", "other", "0")], None, "v2 map.node.a=7"),
-        (&[own, ("b", "v3", "map", "1")], None, "nodes `a` and `b` keep different versions of the template"),
-        (&[own, ("b", "v3", "map", "1")], Some("b"), "v3 map=1 map.node.a=7 map.node.b=null"),
+        (&[own, ("b", "v3", "map-2e", "1")][..], None, "v3 map=1 map.node.a=7 map.node.b=null"),
+        (&[("b", "v2", "map.node.b", "3"), own], None, "v3 map.node.a=7 map.node.b=3"),
+        (&[("b", "v2", "map-2e", "3"), own], None, "v3 map.node.a=7"),
+        (&[("b", "v2", "map-x", "3")], None, "v2 map-x=3"),
+        (&[own, ("b", "v3", "map-1f.node.a", "0")], None, "v3 map.node.a=7"),
+        (&[own, ("b", "v3", "other", "0")], None, "v3 map.node.a=7"),
+        (&[own, ("b", "v4", "map", "1")], None, "nodes `a` and `b` keep different versions of the template"),
+        (&[own, ("b", "v4", "map", "1")], Some("b"), "v4 map=1 map.node.a=7 map.node.b=null without the template v3"),
         (
-            &[("a", "v2", "map-x", "1"), ("b", "v2", "map-x", "2")],
+            &[("a", "v3", "map-x", "1"), ("b", "v3", "map-x", "2")],
             None,
             "nodes `a` and `b` keep different versions of ConfigMap",
         ),
-        (&[("a", "v2", "map-x", "1"), ("b", "v2", "map-x", "2")], Some("b"), "v2 map-x=2"),
+        (&[("a", "v3", "map-x", "1"), ("b", "v3", "map-x", "2")], Some("b"), "v3 map-x=2"),
         (&[own], Some("c"), "no such device"),
     ] {
-        let found = adopted(devices, from, &Tree::Null);
+        let found = adopted(devices, &[], from, &Tree::Null);
         assert!(
             found == expected || (expected.starts_with('n') && found.starts_with(expected)),
             "{devices:?}: {found}"
@@ -157,9 +180,16 @@ fn an_adoption_takes_only_what_a_device_may_have_a_say_in() {
         json!({"spec.serviceAccountName": "admin"}),
         json!({"spec.serviceAccount": "admin"}),
         json!({"metadata.annotations": {}}),
+        json!({"spec.volumes": [{"configMap": {"name": "foreign"}}]}),
+        json!({"spec.volumes": [{"hostPath": {"path": "/"}}]}),
+        json!({"spec.volumes": [{"persistentVolumeClaim": {"claimName": "db"}}]}),
+        json!({"spec.volumes": [{"ephemeral": {"volumeClaimTemplate": {"spec": {"dataSource": {"name": "db"}}}}}]}),
+        json!({"spec.initContainers": [{"image": "registry.example/other:1"}]}),
     ] {
-        assert!(adopted(&[own], None, &change).contains("would give devices access"), "{change}");
+        assert!(adopted(&[own], &[], None, &change).contains("would give devices access"), "{change}");
     }
+    let harmless = json!({"spec.volumes": [{"name": "a", "emptyDir": {}}, {"configMap": {"name": "new"}}]});
+    assert_eq!(adopted(&[own], &[], None, &harmless), "v3 map.node.a=7");
 }
 
 #[test]

@@ -14,6 +14,7 @@ use dhow_agent::k8s::{Pod, PodStatus, Timestamp};
 use dhow_api::Tree;
 use dhow_client::Event;
 use dhow_fleet::restore::Kept;
+use dhow_health::mqtt::{DEPARTURE, Departure};
 use dhow_tasks::Stop;
 use dhow_types::{Chain, Uid};
 use tokio::sync::mpsc;
@@ -224,7 +225,11 @@ impl Hold {
     /// Returns the event that terminates the kept Pod gracefully.
     fn end(&mut self) -> Event<CompactPod> {
         tracing::info!(pod = self.own.metadata.name, "stopping the Pod that was kept since the restore");
-        Arc::make_mut(&mut self.own).metadata.deletion_timestamp = Some(Timestamp(dhow_tasks::now()));
+        let metadata = &mut Arc::make_mut(&mut self.own).metadata;
+        metadata.deletion_timestamp = Some(Timestamp(dhow_tasks::now()));
+        // No controller sees this Pod, and its successor starts only after it.
+        let annotations = Arc::make_mut(metadata.annotations.get_or_insert_default());
+        annotations.insert(DEPARTURE.to_owned(), Departure::Kept.as_str().to_owned());
         self.differences = None;
         self.compared = None;
         Event::Applied(CompactPod(self.own.clone()))

@@ -3,6 +3,7 @@
 use crate::snapshot::{Snapshot, condition};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, images, meta};
+use dhow_fleet::restore::{Kept, WITHHELD};
 use dhow_fleet::waves::{KIND, agents};
 use dhow_fleet::{Failure, Phase, Progress, REQUEST_ANNOTATION, Report, Request, Unable, Version, predates_reports};
 use dhow_types::ColdSort as _;
@@ -49,6 +50,9 @@ pub struct Application {
     pub digests: BTreeMap<String, String>,
     /// True if it is ready and its work does not fail.
     pub healthy: bool,
+    /// True if the node has kept it since a restore, in place of the cluster's Pod.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub kept: bool,
 }
 
 impl Application {
@@ -67,9 +71,14 @@ impl Application {
             for view in cluster.observed.pods_of(set).into_iter().filter(|pod| pod.is_active()) {
                 let pod = view.object().tree();
                 let names = meta::list(&pod, "spec.containers").iter().map(|container| meta::text(container, "image"));
-                all.entry(meta::text(&pod, "spec.nodeName").to_owned()).or_default().push(Self {
+                let node = meta::text(&pod, "spec.nodeName");
+                let keeper = condition(&pod, WITHHELD, "True").and_then(|_| cluster.get("Node", "", node));
+                let is_own = |it: &Kept| it.namespace == meta::namespace(set) && it.daemon_set == meta::name(set);
+                let kept = keeper.into_iter().flat_map(Kept::of).find(is_own);
+                all.entry(node.to_owned()).or_default().push(Self {
+                    kept: kept.is_some(),
                     name: format!("{}/{}", meta::namespace(set), meta::name(set)),
-                    version: names.collect::<Vec<&str>>().join("+"),
+                    version: kept.map_or_else(|| names.collect::<Vec<&str>>().join("+"), |kept| kept.images.join("+")),
                     digests: images::pulled(&pod)
                         .map(|(image, digest)| (image.to_owned(), digest.to_owned()))
                         .collect(),

@@ -27,6 +27,23 @@ fn status(phase: &str) -> Tree {
 }
 
 #[test]
+fn a_node_shows_the_pod_that_it_keeps() {
+    let mut keeper = node("a1", "a", "True", "1.0.0");
+    let kept = json!([{"namespace": "a", "daemonSet": "till", "pod": "x", "revision": "2", "images": ["till:2"]}]);
+    keeper["metadata"]["annotations"][dhow_fleet::restore::KEPT] = kept.to_string().into();
+    let owner = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "till", "uid": "1", "controller": true});
+    let fleet = view(&json!({
+        "Node": [keeper],
+        "DaemonSet": [{"metadata": {"name": "till", "namespace": "a", "uid": "1"}}],
+        "Pod": [{"metadata": {"name": "p", "namespace": "a", "uid": "p", "resourceVersion": "1", "ownerReferences": [owner]},
+            "spec": {"nodeName": "a1", "containers": [{"name": "main", "image": "till:1"}]},
+            "status": {"phase": "Running", "conditions": [{"type": "dhow.dev/Withheld", "status": "True"}]}}],
+    }));
+    let shown = &fleet["sites"][0]["nodes"][0]["applications"];
+    assert_eq!(*shown, json!([{"name": "a/till", "version": "till:2", "healthy": false, "kept": true}]));
+}
+
+#[test]
 fn a_site_sums_up_its_nodes() {
     let lease = |name: &str, time: &str| json!({"metadata": {"name": name, "namespace": "kube-node-lease"}, "spec": {"renewTime": time}});
     let window = json!({"start": "22:00", "end": "04:00", "timeZone": "UTC"});

@@ -42,8 +42,8 @@ fn check_kept(cluster: &Snapshot, found: &mut Findings) {
                 meta::name(node)
             ),
             None => format!(
-                "Take over what they run with `dhow fleet adopt {target}`, and apply the Secrets, Services and routes \
-                 that are listed. Or replace it with the cluster's version: `dhow rollout restart {target}`."
+                "Apply the Secrets, Services and routes that are listed, and then take over what they run with `dhow fleet \
+                 adopt {target}`. Or replace it with the cluster's version: `dhow rollout restart {target}`."
             ),
         };
         let names = some(devices.iter().map(|(node, _)| meta::name(node)));

@@ -88,14 +88,15 @@ impl Keeper {
 
     async fn save_templates(&mut self) -> Result<(), ClientError> {
         while let Some((namespace, name)) = self.templates.first() {
-            let mut template = match self.pods.client.get(&Source::Template.path(namespace, name)).await {
-                Ok(revision) => revision["data"]["spec"]["template"].clone(),
+            let revision = match self.pods.client.get(&Source::Template.path(namespace, name)).await {
                 // A control node of an earlier release refuses.
                 Err(err) if err.is(403) || err.is(404) => Tree::Null,
-                Err(err) => return Err(err),
+                result => result?,
             };
+            let mut template = revision["data"]["spec"]["template"].clone();
             meta::remove(&mut template, "$patch");
-            self.pods.last_known.put_object(Source::Template.key(namespace, name), &template);
+            let saved = json!({"template": template, "applied": meta::text(&revision, "metadata.creationTimestamp")});
+            self.pods.last_known.put_object(Source::Template.key(namespace, name), &saved);
             self.templates.pop_first();
         }
         Ok(())

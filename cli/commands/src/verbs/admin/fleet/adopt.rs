@@ -6,13 +6,13 @@ use dhow_api::kinds::per_device::Device;
 use dhow_api::{Tree, images, meta, site};
 use dhow_client::{Client, Method, PatchType, escape, resource_path};
 use dhow_diagnosis::fleet::RolloutName;
-use dhow_fleet::restore::{self, Adoption, Evidence, Kept, Witness};
+use dhow_fleet::restore::{self, Adoption, Evidence, Kept, Stored, Witness};
 use dhow_fleet::waves::{PAUSED, RESTORED};
 use dhow_image::Reference;
 use futures_util::{StreamExt as _, stream};
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Devices that are asked at a time.
@@ -37,26 +37,40 @@ pub(super) async fn run(args: &Args, rollout: &RolloutName, client: &Client) -> 
     let namespace = rollout.namespace.as_deref().context("only a DaemonSet can be adopted")?;
     let path = resource_path("apps", "v1", "daemonsets", Some(namespace), Some(&rollout.name));
     let set = client.get(&path).await?;
-    let answers = ask_devices(client, &set).await?;
-    let witnesses = answers.iter().map(|(node, evidence)| Witness {
-        device: Device { node: meta::name(node), site: site::of_node(node) },
-        evidence,
-    });
-    let adoption = restore::adopt(&set, &witnesses.collect::<Vec<_>>(), args.from.as_deref());
-    let Adoption { template, config_maps, images } = adoption.with_context(|| format!("{label} was not changed"))?;
+    let nodes = selected_nodes(client, &set).await?;
+    let answers = ask_devices(client, &set, &nodes).await;
+    let witnesses: Vec<Witness<'_>> =
+        answers.iter().map(|(node, evidence)| Witness { device: device(node), evidence }).collect();
+    let revisions = client.get(&resource_path("apps", "v1", "controllerrevisions", Some(namespace), None)).await?;
+    let maps = client.get(&resource_path("", "v1", "configmaps", Some(namespace), None)).await?;
+    let maps = meta::list(&maps, "items");
+    let content = |map: &Tree| json!({"data": map["data"], "binaryData": map["binaryData"]});
+    let contents: BTreeMap<String, Tree> = maps.iter().map(|map| (meta::name(map).to_owned(), content(map))).collect();
+    let devices: Vec<Device<'_>> = nodes.iter().map(device).collect();
+    let applied = owned(&revisions, &set).filter_map(meta::creation_timestamp).max();
+    let stored = Stored { set: &set, applied, devices: &devices, config_maps: &contents };
+    let adoption = restore::adopt(stored, &witnesses, args.from.as_deref());
+    let Adoption { template, config_maps, images, left_out } =
+        adoption.with_context(|| format!("{label} was not changed"))?;
 
     let mut writes = Vec::new();
     for (name, content) in config_maps {
-        let stored = match client.get(&resource_path("", "v1", "configmaps", Some(namespace), Some(&name))).await {
-            Err(error) if error.is(404) => Tree::Null,
-            result => result?,
-        };
-        let present = stored.is_object().then(|| json!({"data": stored["data"], "binaryData": stored["binaryData"]}));
-        if show(&format!("configmap/{}", name.escape_debug()), &present.unwrap_or_default(), &content) {
+        if show(&format!("configmap/{}", name.escape_debug()), contents.get(&name).unwrap_or(&Tree::Null), &content) {
+            let stored = maps.iter().find(|map| meta::name(map) == name).cloned().unwrap_or_default();
             writes.push((name, stored, content));
         }
     }
     let is_new = show(label, &set["spec"]["template"], &template);
+    for (what, node) in &left_out {
+        output::note(format!(
+            "warning: {what} of node `{node}` may be older than the cluster's, and is left out: give it to all devices \
+             with `--from {node}`, or replace it with `dhow rollout restart {rollout}`"
+        ));
+    }
+    let is_decided = is_new || left_out.is_empty();
+    if !is_decided && writes.is_empty() {
+        bail!("{label} was not changed");
+    }
     check_images(client, &images).await.with_context(|| format!("{label} was not changed"))?;
     if args.dry_run {
         return Ok(());
@@ -69,7 +83,8 @@ pub(super) async fn run(args: &Args, rollout: &RolloutName, client: &Client) -> 
     patch.extend(is_new.then(|| json!({"op": "replace", "path": "/spec/template", "value": template})));
     client.patch(&path, PatchType::Json, &patch.into()).await?;
     return_fields(client, &path, &set).await?;
-    if meta::annotation(&set, RESTORED).is_some() {
+    // The paused release may be one that the devices have undone.
+    if is_decided && meta::annotation(&set, RESTORED).is_some() {
         let resumed = json!({"metadata": {"annotations": {PAUSED: null, RESTORED: null}}});
         client.patch(&path, PatchType::Merge, &resumed).await?;
     }
@@ -78,18 +93,28 @@ pub(super) async fn run(args: &Args, rollout: &RolloutName, client: &Client) -> 
     Ok(())
 }
 
-/// Returns the Nodes that keep a Pod of the set, with their evidence.
-async fn ask_devices(client: &Client, set: &Tree) -> anyhow::Result<Vec<(Tree, Evidence)>> {
-    let namespace = meta::namespace(set);
-    let pods = client.get(&resource_path("", "v1", "pods", Some(namespace), None)).await?;
-    let pods = meta::list(&pods, "items").iter();
-    let pods = pods.filter(|pod| meta::controller_of(pod).is_some_and(|owner| owner.uid == meta::uid(set)));
-    // Any other node could adopt a selector that gives it the set's Secrets.
-    let selected: BTreeSet<&str> = pods.map(|pod| meta::text(pod, "spec.nodeName")).collect();
+fn device(node: &Tree) -> Device<'_> {
+    Device { node: meta::name(node), site: site::of_node(node) }
+}
+
+fn owned<'a>(list: &'a Tree, set: &Tree) -> impl Iterator<Item = &'a Tree> {
+    let items = meta::list(list, "items").iter();
+    items.filter(|it| meta::controller_of(it).is_some_and(|owner| owner.uid == meta::uid(set)))
+}
+
+/// Returns the Nodes for which the set has a Pod. Any other node could adopt a selector that gives it the set's Secrets.
+async fn selected_nodes(client: &Client, set: &Tree) -> anyhow::Result<Vec<Tree>> {
+    let pods = client.get(&resource_path("", "v1", "pods", Some(meta::namespace(set)), None)).await?;
+    let selected: BTreeSet<&str> = owned(&pods, set).map(|pod| meta::text(pod, "spec.nodeName")).collect();
     let nodes = client.get("/api/v1/nodes").await?;
+    Ok(meta::list(&nodes, "items").iter().filter(|node| selected.contains(meta::name(node))).cloned().collect())
+}
+
+/// Returns the Nodes that keep a Pod of the set, with their evidence.
+async fn ask_devices(client: &Client, set: &Tree, nodes: &[Tree]) -> Vec<(Tree, Evidence)> {
+    let namespace = meta::namespace(set);
     let is_own = |kept: &Kept| kept.namespace == namespace && kept.daemon_set == meta::name(set);
-    let nodes = meta::list(&nodes, "items").iter().filter(|node| selected.contains(meta::name(node)));
-    let nodes: Vec<Tree> = nodes.filter(|node| Kept::of(node).iter().any(is_own)).cloned().collect();
+    let nodes: Vec<Tree> = nodes.iter().filter(|node| Kept::of(node).iter().any(is_own)).cloned().collect();
     let ask = async |node: Tree| {
         let [name, namespace, set] = [meta::name(&node), namespace, meta::name(set)].map(escape);
         let path = format!("/api/v1/nodes/{name}/proxy/kept/{namespace}/{set}");
@@ -109,7 +134,7 @@ async fn ask_devices(client: &Client, set: &Tree) -> anyhow::Result<Vec<(Tree, E
             )),
         }
     }
-    Ok(found)
+    found
 }
 
 /// Prints the changes of an object, and returns whether there are any.
@@ -121,7 +146,7 @@ fn show(label: &str, old: &Tree, new: &Tree) -> bool {
     old != new
 }
 
-/// Code never comes from a device, so the cluster's registry must have what the devices run.
+/// A device sends no images, so the cluster's registry must have what the devices run.
 async fn check_images(client: &Client, wanted: &images::Pins) -> anyhow::Result<()> {
     let mut missing = Vec::new();
     for (image, digest) in wanted {
@@ -153,11 +178,9 @@ async fn write_config_map(
 ) -> anyhow::Result<()> {
     let path = |name| resource_path("", "v1", "configmaps", Some(namespace), name);
     let exists = stored.is_object();
-    let mut object = if exists {
-        stored.clone()
-    } else {
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}})
-    };
+    let mut object = if exists { stored.clone() } else { json!({"metadata": {"name": name}}) };
+    object["apiVersion"] = "v1".into();
+    object["kind"] = "ConfigMap".into();
     for field in ["data", "binaryData"] {
         meta::set_or_remove(&mut object, field, Some(content[field].clone()).filter(|it| !it.is_null()));
     }

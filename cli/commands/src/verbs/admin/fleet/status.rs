@@ -144,9 +144,11 @@ fn site_row(site: &Site, now: Time) -> [String; 7] {
 
 fn node_row(site: &Site, node: &Node, now: Time) -> [String; 9] {
     let is_down = |it: &Application| node.online && !it.healthy;
-    let applications = node.applications.iter();
-    let applications = applications
-        .map(|it| format!("{}: {}{}", it.name, it.exact_version(), if is_down(it) { " (not healthy)" } else { "" }));
+    let applications = node.applications.iter().map(|it| {
+        let kept = if it.kept { " (kept since a restore)" } else { "" };
+        let down = if is_down(it) { " (not healthy)" } else { "" };
+        format!("{}: {}{kept}{down}", it.name, it.exact_version())
+    });
     [
         node.name.clone(),
         site.name.clone(),
