@@ -1,6 +1,7 @@
 //! Describes who has access to a restored cluster. A restore undoes every revocation since its backup.
 
 use crate::access::auth::token_secret_name;
+use dhow_gate::devices::APPROVALS;
 use dhow_gate::keys::{NODE_KEYS, REVOKED_KEYS, USER_PREFIX, keys_in};
 use dhow_state::Object;
 use std::collections::BTreeSet;
@@ -8,13 +9,14 @@ use std::sync::Arc;
 
 /// Returns the lines that a restore prints about the access to a cluster with these objects.
 pub(super) fn describe(objects: &[Arc<Object>]) -> Vec<String> {
-    let [mut nodes, mut removed, mut tokens, mut revoked]: [BTreeSet<String>; 4] = Default::default();
+    let [mut nodes, mut removed, mut tokens, mut revoked, mut approved]: [BTreeSet<String>; 5] = Default::default();
     let token_prefix = token_secret_name("");
     for object in objects {
         let name = &*object.key.name;
         match (&*object.key.resource, &*object.key.namespace) {
             (NODE_KEYS, _) if keys_in(object).is_empty() => removed.extend([name.to_owned()]),
             (NODE_KEYS | "nodes", _) => nodes.extend([name.to_owned()]),
+            (APPROVALS, _) => approved.extend([name.to_owned()]),
             ("secrets", "kube-system") => tokens.extend(name.strip_prefix(&token_prefix).map(str::to_owned)),
             (REVOKED_KEYS, _) => revoked.extend(object.part("spec")["user"].as_str().map(|user| {
                 if name.starts_with(USER_PREFIX) {
@@ -36,9 +38,10 @@ pub(super) fn describe(objects: &[Arc<Object>]) -> Vec<String> {
             list(&(&nodes - &removed))
         ),
         format!("join tokens: {}", list(&tokens)),
+        format!("devices approved in advance: {}", list(&approved)),
         format!("still revoked: nodes: {}; certificates: {}", list(&removed), list(&revoked)),
-        "warning: all other revocations are undone: repeat each `dhow node remove`, `dhow token remove` and `dhow \
-         certificate revoke` since the backup"
+        "warning: all other revocations are undone: repeat each `dhow node remove`, `dhow token remove`, `dhow \
+         certificate revoke` and `dhow node approve --withdraw` since the backup"
             .to_owned(),
     ]
 }
@@ -65,15 +68,17 @@ mod tests {
             object("nodes", "", "stuck"),
             object("secrets", "kube-system", "bootstrap-token-abcdef"),
             object("secrets", "default", "bootstrap-token-nobody"),
+            object(APPROVALS, "", "sn1"),
             keys::revoke_user("jane", Default::default()),
             keys::revoke_key(&key, "joe"),
         ];
         state.apply(1, &Txn { ops }).unwrap();
         assert_eq!(
-            describe(&state.iter().cloned().collect::<Vec<_>>())[..3],
+            describe(&state.iter().cloned().collect::<Vec<_>>())[..4],
             [
                 "admitted nodes: deleted, unrecorded; and every node that joined after the backup without an approval",
                 "join tokens: abcdef",
+                "devices approved in advance: sn1",
                 "still revoked: nodes: stuck; certificates: jane (by name), joe (key abababababab)",
             ]
         );

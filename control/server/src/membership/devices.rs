@@ -25,8 +25,8 @@ pub(crate) async fn approve(store: &Store, body: RequestBody) -> Result<ApiRespo
     agents::check_name(&approval.assignment.name)?;
     store.barrier().await?;
     store.check_clock()?;
-    let op = devices::approve(&mut approval, &store.view(), now())?;
-    store.write_raw(Txn::one(op)).await?;
+    let ops = devices::approve(&mut approval, &store.view(), now())?;
+    store.write_raw(Txn { ops }).await?;
     tracing::info!(device = approval.device, node = approval.assignment.name, "approved a device in advance");
     Ok(response::tree(201, &json!(approval), Style::PLAIN))
 }

@@ -73,7 +73,8 @@ fn outcomes(duties: &Duties, pods: Vec<PodRef>, answer: Result<Response, ClientE
 /// A conflict, or a control plane that is busy or has no leader, is no fault of this duty.
 fn note_refusal(duties: &Duties, duty: &str, code: u64, why: &str) {
     match code {
-        409 | 429 | 503 | 504 => tracing::warn!(code, why, "{duty} failed, retrying"),
+        // The status reports a refused certificate for the whole machine.
+        401 | 409 | 429 | 503 | 504 => tracing::warn!(code, why, "{duty} failed, retrying"),
         _ => duties.note_failure(duty, format_args!("status {code}, {why}")),
     }
 }

@@ -20,8 +20,8 @@ use dhow_types::Time;
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
-/// No kind has these resources, and no CRD can, because they have no group.
-const APPROVALS: &str = "deviceapprovals";
+/// The resource of the approvals. No kind has it or that of the refusals, and no CRD can, because they have no group.
+pub const APPROVALS: &str = "deviceapprovals";
 const REFUSED: &str = "refusedmachines";
 const FORMAT: u64 = 1;
 
@@ -45,27 +45,32 @@ pub fn list(view: &dyn View, now: Time) -> Devices {
 /// Returns the machines that were refused lately and still would be, each with today's reason.
 pub fn refused(view: &dyn View, now: Time) -> Vec<RefusedMachine> {
     let current = |machine: RefusedMachine| {
-        let reason = keys::refusal_of(&machine.node, &key_of(&machine)?, view)?;
+        let reason = keys::refusal_of(&machine.node, &key_of(&machine)?, machine.reason, view)?;
         Some(RefusedMachine { reason, ..machine })
     };
     view.list(REFUSED).iter().filter_map(|record| read(record, now)).filter_map(current).collect()
 }
 
-/// Returns the write that records an approval, in place of an earlier one for the same device.
-pub fn approve(approval: &mut Approval, view: &dyn View, now: Time) -> Result<Op, ApiError> {
+/// Returns the writes that record an approval, in place of an earlier one for the same device in any spelling.
+pub fn approve(approval: &mut Approval, view: &dyn View, now: Time) -> Result<Vec<Op>, ApiError> {
     if let Some(why) = validate::dns1123_subdomain(&approval.device).first() {
         return Err(ApiError::bad_request(format!("invalid device name `{}`: {why}", approval.device)));
     }
     let labels = Enrollment::default().extend(&approval.assignment.enrollment);
     labels.map_err(|error| ApiError::bad_request(format!("the approval has an {error}")))?;
     let key = Key::new(APPROVALS, "", approval.device.as_str());
-    if view.get(&key).is_none() && view.list(APPROVALS).len() >= APPROVALS_MAX {
+    let records = view.list(APPROVALS);
+    let is_same = |name: &str| approval::selects(name, &approval.device) || approval::selects(&approval.device, name);
+    let earlier: Vec<_> = records.iter().filter(|record| is_same(&record.key.name)).collect();
+    if earlier.is_empty() && records.len() >= APPROVALS_MAX {
         let message = format!("{APPROVALS_MAX} approvals are unused: end some with `dhow node approve --withdraw`");
         return Err(ApiError::new(403, Reason::Forbidden, message));
     }
     let expires = now + APPROVAL_MS;
     approval.expires = expires.to_rfc3339();
-    Ok(put(key, &json!(approval), expires, Expect::Any))
+    let mut ops: Vec<Op> = earlier.into_iter().filter(|it| it.key != key).map(|it| delete(it)).collect();
+    ops.push(put(key, &json!(approval), expires, Expect::Any));
+    Ok(ops)
 }
 
 /// Returns the write that withdraws an unused approval, or else revokes the key of an unknown machine.
@@ -75,7 +80,7 @@ pub fn withdraw(name: &str, view: &dyn View, now: Time) -> Option<Op> {
     }
     let machine: RefusedMachine = read(&*view.get(&Key::new(REFUSED, "", name))?, now)?;
     let key = key_of(&machine)?;
-    let is_unknown = keys::refusal_of(&machine.node, &key, view) == Some(Refusal::Unknown);
+    let is_unknown = keys::refusal_of(&machine.node, &key, machine.reason, view) == Some(Refusal::Unknown);
     is_unknown.then(|| keys::revoke_unknown(&machine.node, &key, view))
 }
 
@@ -133,7 +138,7 @@ fn refusal(credential: &Credential, view: &dyn View, now: Time) -> Option<Refuse
         node: node.clone(),
         device: device.to_owned(),
         key: credential.key.to_string(),
-        reason: keys::refusal_of(node, &credential.key, view)?,
+        reason: credential.refusal_as(node, view)?,
         since: now.to_rfc3339(),
         last_seen: now.to_rfc3339(),
     })

@@ -174,10 +174,17 @@ impl Credential {
         strings.any(|key| key == self.key.as_str().as_bytes())
     }
 
+    /// Returns the reason why this key is not among a node's recorded keys, unless it is.
+    pub(super) fn refusal_as(&self, node: &str, view: &dyn View) -> Option<Refusal> {
+        // Releases up to 0.6 name no device in a certificate, so this one is later than their removals.
+        let is_later = self.enrollment.as_ref().and_then(Enrollment::device).is_some();
+        refusal_of(node, &self.key, if is_later { Refusal::Unknown } else { Refusal::Removed }, view)
+    }
+
     /// The response to a request with a revoked credential.
     pub fn refusal(&self, view: &dyn View) -> ApiError {
         let message = match &self.holder {
-            Holder::Node(name) => return refusal_of(name, &self.key, view).unwrap_or(Refusal::Unknown).error(name),
+            Holder::Node(name) => return self.refusal_as(name, view).unwrap_or(Refusal::Unknown).error(name),
             Holder::Member(id) => {
                 format!("control node {id} was removed: to rejoin, use a token from `dhow member add`")
             }
@@ -190,8 +197,9 @@ impl Credential {
     }
 }
 
-/// Returns the reason why a key is not among a node's recorded keys, unless it is.
-pub(super) fn refusal_of(node: &str, key: &KeyId, view: &dyn View) -> Option<Refusal> {
+/// Returns the reason why a key is not among a node's recorded keys, unless it is. `old_removal` is the reason if a
+/// release up to 0.6 has removed the node.
+pub(super) fn refusal_of(node: &str, key: &KeyId, old_removal: Refusal, view: &dyn View) -> Option<Refusal> {
     let Some(record) = view.get(&node_key(node)) else { return Some(Refusal::Unknown) };
     let spec = record.part("spec");
     let keys = meta::list(&spec, "keys");
@@ -200,7 +208,8 @@ pub(super) fn refusal_of(node: &str, key: &KeyId, view: &dyn View) -> Option<Ref
     match (keys.is_empty(), revoked.contains(&key)) {
         _ if keys.contains(&key) => None,
         (true, true) => Some(Refusal::Removed),
-        // A removal that names no key is for every key: the store knew none, or an earlier release wrote it.
+        (true, false) if revoked.is_empty() && spec["former"].is_null() => Some(old_removal),
+        // The store knew no key, so the removal is for every key.
         (true, false) if revoked.is_empty() => Some(Refusal::Removed),
         (false, true) => Some(Refusal::Replaced),
         (_, false) => Some(Refusal::Unknown),

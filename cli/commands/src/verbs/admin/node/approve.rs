@@ -66,9 +66,12 @@ pub(super) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let cluster = read_cluster(client, &entries, is_in_advance).await?;
     let mut steps = Vec::new();
     let mut seen = BTreeSet::new();
+    let listed: BTreeSet<&str> = entries.iter().map(|entry| &*entry.device).collect();
     for entry in &entries {
         let context = || format!("device `{}` cannot be approved, so nothing was changed", entry.device);
-        ensure!(seen.insert(("device", &*entry.device)), "device `{}` is listed twice", entry.device);
+        let plain = entry.device.replace(['-', '.'], "");
+        let is_respelled = is_in_advance && plain != entry.device && listed.contains(&*plain);
+        ensure!(seen.insert(("device", &*entry.device)) && !is_respelled, "device `{}` is listed twice", entry.device);
         ensure!(seen.insert(("name", entry.name())), "two devices would get the name `{}`", entry.name());
         steps.push(cluster.plan(entry).with_context(context)?);
         if let Some(backup) = &entry.restore {
@@ -87,6 +90,15 @@ pub(super) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             Step::Readmit(approval) => {
                 client.create(approval::PATH, &json!(approval)).await.with_context(approving)?;
                 output::line(format!("device \"{device}\" approved again as node/{}", approval.assignment.name));
+                let restored = items(&cluster.requests).iter().any(|it| meta::name(it) == approval.device);
+                if restored
+                    && let Err(error) = client.delete(&format!("{PATH}/{}", escape(&approval.device)), None).await
+                {
+                    output::note(format!("warning: its former request stays listed for up to a day: {error}"));
+                }
+                if entry.restore.is_some() {
+                    output::note("warning: no volume is restored, because this machine already runs with its own data");
+                }
             }
             Step::InAdvance(approval) => {
                 let stored = client.create(approval::PATH, &json!(approval)).await.with_context(approving)?;

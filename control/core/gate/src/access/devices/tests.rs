@@ -33,8 +33,8 @@ impl World {
     fn approve(&mut self, device: &str, name: &str, key: Option<String>) -> Result<(), ApiError> {
         let assignment = Assignment { name: name.to_owned(), ..Assignment::default() };
         let mut approval = Approval { device: device.to_owned(), assignment, key, ..Approval::default() };
-        let op = approve(&mut approval, &self.state, self.now)?;
-        self.apply([op]);
+        let ops = approve(&mut approval, &self.state, self.now)?;
+        self.apply(ops);
         Ok(())
     }
 
@@ -50,6 +50,10 @@ impl World {
                 self.apply([Op::Put { key: Key::new("nodes", "", "till"), value, expect: Expect::Any, expires: None }]);
             }
             "remove" => self.apply([keys::revoke_node("till", &self.state)]),
+            "remove-in-0.6" => {
+                let value = json!({"metadata": {"name": "till"}, "spec": {"keys": []}}).to_string().into();
+                self.apply([Op::Put { key: shown.record(), value, expect: Expect::Any, expires: None }]);
+            }
             "connect" if shown.status(&self.state) == KeyStatus::Revoked => {
                 let admit = readmission(&shown, &self.state, self.now);
                 self.apply(admit.unwrap_or_else(|| Vec::from_iter(report(&shown, &self.state, self.now))));
@@ -83,6 +87,10 @@ fn machines_are_refused_reported_and_admitted_again() {
         ("join 1, join 2, remove, join 3, connect 1, connect 2", "sn3 runs, sn1 Replaced, sn2 Replaced"),
         ("remove, connect 1", "sn1 Removed"),
         ("connect 1", "sn1 Unknown"),
+        ("remove-in-0.6, connect 1", "sn1 Unknown"),
+        ("remove-in-0.6, connect 1, withdraw 1", "sn1 Removed"),
+        ("misname 1, expect 1, connect 1", "sn1 runs"),
+        ("expect 1, expect 2, misname 1", "sn-2 approved, sn1 approved"),
         ("join 1, connect 2", "sn1 runs, sn2 Unknown"),
         ("join 1, remove, connect 2", "sn2 Unknown"),
         ("connect 1, wait 61", ""),
@@ -115,7 +123,7 @@ fn the_records_are_bounded() {
     assert!(report(&machine(1), &world.state, world.now + MINUTE_MS).is_none(), "a retry writes nothing");
 
     (1..=18).for_each(|number| world.step(&format!("join {number}")));
-    let reasons = [1, 2].map(|number| keys::refusal_of("till", &machine(number).key, &world.state));
+    let reasons = [1, 2].map(|number| machine(number).refusal_as("till", &world.state));
     assert_eq!(reasons, [Some(Refusal::Unknown), Some(Refusal::Replaced)]);
 
     let expires = world.now + APPROVAL_MS;

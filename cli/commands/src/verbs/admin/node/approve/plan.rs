@@ -79,9 +79,11 @@ impl Cluster {
         self.check(entry)?;
         let is_named = |it: &&Tree| meta::name(it) == entry.device || selects(&entry.device, request::device_of(it));
         let own: Vec<&Tree> = items(&self.requests).iter().filter(is_named).collect();
-        let waiting: Vec<&Tree> = own.iter().copied().filter(|it| request::is_waiting(it)).collect();
         let unknown = self.devices.iter().flat_map(unknown);
         let unknown: Vec<&RefusedMachine> = unknown.filter(|it| is_machine(&entry.device, it)).collect();
+        // A restore brings back the request with which an unknown machine has joined.
+        let is_open = |it: &&Tree| request::is_waiting(it) && unknown.iter().all(|one| one.request() != meta::name(it));
+        let waiting: Vec<&Tree> = own.iter().copied().filter(is_open).collect();
         match (&waiting[..], &unknown[..]) {
             ([], []) => self.plan_without_request(entry, &own),
             ([request], []) => {
@@ -132,15 +134,16 @@ impl Cluster {
         if let Some(request) = decided.iter().find(|it| !is_issued(it)).map(|it| meta::name(it)) {
             bail!("it was denied, or approved under another name; `dhow delete csr {request}` lets it ask again")
         }
-        let is_this = |node: &Tree| {
-            meta::label(node, DEVICE_LABEL).is_some_and(|device| selects(&entry.device, device))
-                && entry.name_or(meta::name(node)) == meta::name(node)
-        };
+        let has_device = |node: &&Tree| meta::label(node, DEVICE_LABEL).is_some_and(|it| selects(&entry.device, it));
+        let joined: Vec<&str> = items(&self.nodes).iter().filter(has_device).map(meta::name).collect();
         Ok(match node {
-            _ if items(&self.nodes).iter().any(is_this) => Step::Settled,
+            _ if joined.iter().any(|name| entry.name_or(name) == *name) => Step::Settled,
             Some(_) if entry.replace.is_none() => Step::Taken,
             // No node is removed for a device that may not exist.
             None if self.is_in_advance && self.devices.is_some() && entry.restore.is_none() => {
+                if let Some(name) = joined.first() {
+                    bail!("it has joined as node `{name}`; remove that node first");
+                }
                 let assignment = self.assign(entry, entry.name())?;
                 Step::InAdvance(Approval { device: entry.device.clone(), assignment, ..Approval::default() })
             }
@@ -271,7 +274,7 @@ mod tests {
             devices: Some(devices),
             is_in_advance: true,
             removed: [("removed".to_owned(), Enrollment::parse("role=till", "").unwrap())].into(),
-            requests: json!({"items": [request("sn1.aa"), request("pi.bb"), request("pi.cc"), given("sn2.dd", "two"), given("sn9.ee", "back")]}),
+            requests: json!({"items": [request("sn1.aa"), request("sn6.ff"), request("pi.bb"), request("pi.cc"), given("sn2.dd", "two"), given("sn9.ee", "back")]}),
             nodes: json!({"items": [node("dead", "Unknown"), node("alive", "True"), node("ill", "False"), node("back", "True")]}),
             sites: json!({"items": [request("shop")]}),
         };
@@ -309,6 +312,7 @@ mod tests {
             ("{device: '', name: three}", "invalid device name"),
             ("{device: indead, replace: dead}", "settled"),
             ("{device: inalive}", "settled"),
+            ("{device: inalive, name: other}", "has joined as node `alive`"),
             ("{device: sn6}", "sn6.ff again as six"),
             ("{device: sn6, name: other}", "cannot get another name"),
             ("{device: sn7}", "pass --replace alive"),
