@@ -100,6 +100,12 @@ impl Session {
     pub fn is_settled(&self, record: &Tree) -> bool {
         self.state == State::Ended || meta::annotation(record, &self.cleared_annotation()).is_some()
     }
+
+    fn is_plain(&self) -> bool {
+        let is_name = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte));
+        [&self.namespace, &self.kind, &self.workload, &self.container].into_iter().all(|name| is_name(name))
+            && !self.id.contains(char::is_control)
+    }
 }
 
 /// Whether a client ID has the name of this node, so that no Pod elsewhere resumes its session.
@@ -107,9 +113,10 @@ pub fn is_of_node(id: &str, node: &str) -> bool {
     id.split('@').next().and_then(|plain| plain.rsplit_once(':')).is_some_and(|(_, last)| last == node)
 }
 
-/// Returns the sessions that a Node or a record lists.
+/// Returns the sessions that a Node or a record lists. A node wrote them for people to read, so only plain names count.
 pub fn listed(object: &Tree) -> Vec<Session> {
-    meta::annotation(object, SESSIONS).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
+    let all = meta::annotation(object, SESSIONS).and_then(|json| serde_json::from_str::<Vec<Session>>(json).ok());
+    all.into_iter().flatten().filter(Session::is_plain).collect()
 }
 
 /// Returns the value of [`SESSIONS`], within [`BYTES_MAX`].
@@ -162,6 +169,8 @@ mod tests {
         let read = |json: &str| listed(&json!({"metadata": {"annotations": {SESSIONS: json}}}));
         let shared = session("pod", State::Shared, 1);
         assert_eq!(read(text), std::slice::from_ref(&shared));
+        assert_eq!(read(&text.replace("web", "web. Run `x`")), []);
+        assert_eq!(read(&text.replace(r#""i""#, r#""\u001b""#)), []);
         let ended = (2..2000).map(|saved| session("pod", State::Ended, saved));
         let json = to_json(ended.chain([shared.clone()]).collect());
         assert!(json.len() <= BYTES_MAX);

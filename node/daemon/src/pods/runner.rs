@@ -30,7 +30,7 @@ use tokio::time::sleep_until;
 
 use crate::compact_pod::CompactPod;
 use crate::containers::hooks::{self, Hook};
-use crate::containers::mqtt_home::sessions::{begin_departure, follow_departure};
+use crate::containers::mqtt_home::sessions::{self, begin_departure, follow_departure};
 use crate::containers::probes::{self, ProbeRequest};
 use crate::containers::start::{Attempt, Exits, StartRequest, finish, pull, run_container};
 use crate::containers::{limit_files, saved_exits};
@@ -614,7 +614,11 @@ impl Runner {
                 return Some(In::Deleted { uid: pod.uid, outcome: Written::Ok });
             }
             Out::DeletePod(pod) => {
+                let is_leaving = self.agent.object(&pod.uid).is_some_and(|it| sessions::is_leaving(it));
                 self.leave(async move {
+                    if is_leaving {
+                        Box::pin(sessions::report_now(&pods.containers, &pods.client, &pods.location.node)).await;
+                    }
                     let _permit = limits.writes.wait(&pod.namespace).await;
                     let outcome = api::delete_pod(&pods.client, &pods.duties, &pod).await;
                     Some(In::Deleted { uid: pod.uid, outcome })

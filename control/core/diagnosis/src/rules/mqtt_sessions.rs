@@ -92,7 +92,8 @@ fn stranded(cluster: &Snapshot, Entry { record, node, session }: &Entry<'_>) -> 
     Problem::warning("SessionStranded", "An MQTT session has no Pod")
         .cause(format!("The {kind} {namespace}/{workload} left the session `{id}` on node {node}, {place}. {effect}."))
         .next(format!(
-            "To handle its messages and end it, run a copy of the application with that ID as `client_id` in the broker's \
+            "A Pod of the workload on that node would resume it. \
+             To handle its messages and end it, run a copy of the application with that ID as `client_id` in the broker's \
              address, and then delete the copy. To discard them, log in with a clean session, as in `mosquitto_sub -i {} \
              -t none -E`, and then run `kubectl -n {RECORD_NAMESPACE} annotate configmap {} {}=true`.",
             quoted(id),

@@ -276,6 +276,10 @@ fn unsubscribed(pod: &Tree) -> Option<Problem> {
             "Another client may have its MQTT client ID",
             "Look for that ID in the broker's log. Give each cluster, and each node that runs the workload, its own `client_id`.",
         ),
+        why if why.contains("has lost the session") => (
+            "Its MQTT session was cleared, and messages may be lost",
+            "Check the broker's persistence, and look in its log for another client with the same ID or user. The Pod has subscribed again.",
+        ),
         _ => (
             "It has no broker",
             "Check the broker, its address and the network policies. The Pod reconnects by itself.",

@@ -276,6 +276,10 @@ a subscriber has lost its broker:
   Pod: [{status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: MQTT topic}]}}]
   codes: [SubscriptionLost]
   says: [MQTT topic]
+a subscriber's session was cleared:
+  Pod: [{status: {conditions: [*ready, {type: dhow.dev/SubscriptionLost, status: "True", message: it has lost the session}]}}]
+  codes: [SubscriptionLost]
+  says: [Its MQTT session was cleared]
 a subscriber keeps being disconnected:
   Pod:
     - status:

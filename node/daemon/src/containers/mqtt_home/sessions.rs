@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use dhow_agent::k8s::Pod;
-use dhow_client::{Client, PatchType, resource_path};
+use dhow_client::{Client, ClientError, PatchType, resource_path};
 use dhow_engine::{Container, Departure, SavedSubscriptions};
 use dhow_health::mqtt::{self, DEPARTURE, SESSIONS, Session, State};
 use dhow_tasks::spawn_blocking;
@@ -25,7 +25,6 @@ const LEAVING_MAX: Duration = Duration::from_secs(10);
 
 /// Reports each change, and again after each loss of contact, because the control nodes may have been restored.
 pub(super) async fn report(containers: &Containers, client: &Client, node: &NodeName) {
-    let path = resource_path("", "v1", "nodes", None, Some(node.as_str()));
     let mut contact = containers.last_known.contact();
     let mut reported = None;
     loop {
@@ -36,21 +35,40 @@ pub(super) async fn report(containers: &Containers, client: &Client, node: &Node
         if contact.borrow_and_update().is_disconnected() {
             continue;
         }
-        let root = containers.layout.mqtt();
-        let Ok(sessions) = spawn_blocking(move || scan(root)).await else { continue };
-        let Some(json) = (!sessions.is_empty()).then(|| mqtt::to_json(sessions)) else { continue };
-        if reported.as_ref() == Some(&json) {
-            continue;
-        }
-        let patch = json!({"metadata": {"annotations": {SESSIONS: json}}});
-        match client.patch(&path, PatchType::Merge, &patch).await {
-            Ok(_) => reported = Some(json),
+        let Some(json) = current(containers).await.filter(|json| reported.as_ref() != Some(json)) else { continue };
+        match send(client, node, &json).await {
+            Ok(()) => reported = Some(json),
             Err(err) => {
                 tracing::warn!(err = %Chain(&err), "reporting the MQTT sessions failed");
                 tokio::time::sleep(RETRY_AFTER).await;
             }
         }
     }
+}
+
+/// Whether a Pod's end may have changed a shared subscription.
+pub(crate) fn is_leaving(pod: &Pod) -> bool {
+    decision(pod).is_some_and(|departure| departure != Departure::Stays)
+}
+
+/// Reports the sessions before a Pod that [`is_leaving`] is gone. After a drain, the node may be switched off at once.
+pub(crate) async fn report_now(containers: &Containers, client: &Client, node: &NodeName) {
+    let Some(json) = current(containers).await else { return };
+    if !matches!(tokio::time::timeout(SCAN_EVERY, send(client, node, &json)).await, Ok(Ok(()))) {
+        tracing::debug!("reporting the MQTT sessions before a Pod's deletion failed");
+    }
+}
+
+async fn current(containers: &Containers) -> Option<String> {
+    let root = containers.layout.mqtt();
+    let sessions = spawn_blocking(move || scan(root)).await.ok()?;
+    (!sessions.is_empty()).then(|| mqtt::to_json(sessions))
+}
+
+async fn send(client: &Client, node: &NodeName, json: &str) -> Result<(), ClientError> {
+    let path = resource_path("", "v1", "nodes", None, Some(node.as_str()));
+    let patch = json!({"metadata": {"annotations": {SESSIONS: json}}});
+    client.patch(&path, PatchType::Merge, &patch).await.map(drop)
 }
 
 /// Blocks.

@@ -12,6 +12,7 @@ use crate::views::{ConditionStatus, DaemonSet, Deployment, Job, Node, Pod, Repli
 use dhow_api::{Tree, meta};
 use dhow_health::mqtt::{self, DEPARTURE, Departure, RECORD_NAMESPACE, RECORD_PREFIX, SESSIONS, Session, State};
 use dhow_state::{Key, Object};
+use dhow_types::Time;
 use serde_json::json;
 use std::sync::Arc;
 
@@ -49,13 +50,13 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let record = stored.map_or(Tree::Null, |stored| stored.tree());
     let sessions = mqtt::listed(&record);
     let Some(node) = ctx.cache.named::<Node>(&key.name) else {
-        if let Some(stored) = stored.filter(|it| !it.index.deleting && is_spent(&record, &key.name, &sessions)) {
+        if let Some(stored) = stored.filter(|it| !it.index.deleting && is_spent(ctx.cache, &record, &sessions)) {
             plan.write(delete(stored, Propagation::Background));
         }
         return plan;
     };
     if node.has_mqtt_report {
-        plan.write(take_report(node, record, &sessions));
+        plan.write(take_report(node, record, &sessions, ctx.now));
     }
     // A decision for a node that cannot hear it might be outdated when the node returns.
     if node.ready != Some(ConditionStatus::True) {
@@ -78,18 +79,25 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     plan
 }
 
-/// Whether the record of a deleted node can go. The end of a session that moves between nodes must stay known, because
-/// their records have its earlier state. A ConfigMap without the annotation only has the name of a record.
-fn is_spent(record: &Tree, node: &str, sessions: &[Session]) -> bool {
-    let is_over = |session: &Session| session.is_settled(record) && mqtt::is_of_node(&session.id, node);
-    meta::annotation(record, SESSIONS).is_some() && sessions.iter().all(is_over)
+/// Whether the record of a deleted node can go. The end of a session must stay known while another record has an earlier
+/// state of it. A ConfigMap without the annotation only has the name of a record.
+fn is_spent(cache: &Cache, record: &Tree, sessions: &[Session]) -> bool {
+    let is_overruled = |other: &Arc<Object>| {
+        let other = other.tree();
+        let is_earlier = |old: &Session| sessions.iter().any(|new| new.id == old.id && new.saved >= old.saved);
+        mqtt::listed(&other).iter().any(|old| !old.is_settled(&other) && is_earlier(old))
+    };
+    let maps = || cache.all_of(resource::CONFIG_MAPS, RECORD_NAMESPACE).into_iter();
+    meta::annotation(record, SESSIONS).is_some()
+        && sessions.iter().all(|session| session.is_settled(record))
+        && !maps().filter(|map| map.key.name.starts_with(RECORD_PREFIX)).any(is_overruled)
 }
 
 /// Adds a Node's report to its record, or removes the report once the record has it. A session that the node no longer
 /// lists stays, because the broker still has it after the node has got a new disk.
-fn take_report(node: &Node, mut record: Tree, known: &[Session]) -> Write {
+fn take_report(node: &Node, mut record: Tree, known: &[Session], now: Time) -> Write {
     let mut tree = node.object.tree();
-    let mut sessions = mqtt::listed(&tree);
+    let mut sessions: Vec<Session> = mqtt::listed(&tree).into_iter().map(|it| dated(it, known, now)).collect();
     let unlisted: Vec<Session> =
         known.iter().filter(|old| sessions.iter().all(|new| new.id != old.id)).cloned().collect();
     sessions.extend(unlisted);
@@ -107,6 +115,16 @@ fn take_report(node: &Node, mut record: Tree, known: &[Session]) -> Write {
     }
     meta::set_annotation(&mut record, SESSIONS, &json);
     Write::Update { tree: record }
+}
+
+/// Replaces a time in the future, with which a session would overrule the later reports of other nodes.
+fn dated(session: Session, known: &[Session], now: Time) -> Session {
+    let now_ms = now.ms_since(Time::default());
+    if session.saved <= now_ms {
+        return session;
+    }
+    let recorded = known.iter().find(|old| **old == Session { saved: old.saved, ..session.clone() });
+    Session { saved: recorded.map_or(now_ms, |old| old.saved), ..session }
 }
 
 /// Returns `None` while a successor is expected.
@@ -153,11 +171,15 @@ mod tests {
     use super::*;
     use Departure::{Kept, Removed, Replaced};
     use dhow_state::Change;
-    use dhow_types::{Revision, Time};
+    use dhow_types::Revision;
 
     /// Adds an object whose UID is its name.
     fn add(cache: &mut Cache, (resource, name): (&str, &str), owner: &str, mut tree: Tree) {
-        let namespace = if resource == resource::NODES { "" } else { "n" };
+        let namespace = match resource {
+            resource::NODES => "",
+            resource::CONFIG_MAPS => RECORD_NAMESPACE,
+            _ => "n",
+        };
         for (field, value) in [("name", name), ("uid", name), ("namespace", namespace), ("resourceVersion", "1")] {
             tree["metadata"][field] = value.into();
         }
@@ -167,6 +189,38 @@ mod tests {
         let key = Key::new(resource, namespace, name);
         let last = Arc::new(Object::restore(key.clone(), Revision(1), tree.to_string().into_bytes().into()).unwrap());
         cache.apply(Time::default(), &Change { revision: Revision(1), key, old: None, new: Some(last.clone()), last });
+    }
+
+    #[test]
+    fn a_time_in_the_future_is_replaced_once_for_each_state() {
+        let session = |state, saved| {
+            let [id, namespace, kind, workload, container] = ["i", "n", "pod", "w", "c"].map(str::to_owned);
+            Session { id, namespace, kind, workload, container, state, saved }
+        };
+        let known = [session(State::Shared, 10)];
+        for (state, saved, expected) in [(State::Shared, 20, 20), (State::Shared, 99, 10), (State::Ended, 99, 50)] {
+            assert_eq!(dated(session(state, saved), &known, Time::default() + 50).saved, expected);
+        }
+    }
+
+    #[test]
+    fn a_record_stays_while_it_overrules_another() {
+        let record = |state: &str, saved: u64| {
+            let sessions = json!([{"id": "i", "namespace": "n", "kind": "pod", "workload": "w", "container": "c",
+                "state": state, "saved": saved}]);
+            json!({"metadata": {"annotations": {SESSIONS: sessions.to_string()}}})
+        };
+        for (own, other, saved, expected) in [
+            ("ended", "ended", 1, true),
+            ("ended", "shared", 1, false),
+            ("ended", "shared", 3, true),
+            ("own", "ended", 1, false),
+        ] {
+            let mut cache = Cache::default();
+            add(&mut cache, (resource::CONFIG_MAPS, "mqtt-sessions.b"), "", record(other, saved));
+            let record = record(own, 2);
+            assert_eq!(is_spent(&cache, &record, &mqtt::listed(&record)), expected, "{own} {other} {saved}");
+        }
     }
 
     #[test]
