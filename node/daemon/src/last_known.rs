@@ -338,12 +338,18 @@ impl LastKnown {
         if !self.contact.borrow().answered || !std::mem::take(&mut self.changes.lock().may_have_unused) {
             return;
         }
+        let began = self.changes.lock().serial;
         let mut unused: BTreeSet<_> = [OBJECTS, SECRETS].iter().flat_map(|prefix| self.keys(prefix)).collect();
         if !unused.is_empty() {
             for key in pods().iter().flat_map(|(_, pod)| sources::keys_of(pod, self)) {
                 unused.remove(&key);
             }
-            unused.iter().for_each(|key| self.remove(key));
+            // A Pod that has arrived meanwhile may have read an object again, such as the claim of its predecessor.
+            let changes = &mut *self.changes.lock();
+            unused.retain(|key| changes.pending.get(key).is_none_or(|(serial, _)| *serial <= began));
+            changes.serial += 1;
+            let serial = changes.serial;
+            changes.pending.extend(unused.into_iter().map(|key| (key, (serial, Record::Removed))));
         }
     }
 
