@@ -903,6 +903,7 @@ a device keeps the Pod of a DaemonSet that a restore has lost:
         name: n1
         annotations: {dhow.dev/kept-pods: '[{"namespace": "a", "daemonSet": "till", "pod": "p", "revision": "r2", "images": ["till:2"]}]'}
       spec: *range
+      status: {conditions: [*ready]}
   codes: [KeptSinceRestore]
   says: ["n1: revision r2 (till:2), for which the cluster has no Pod", kubectl annotate node n1 dhow.dev/discard-kept=a/till]
 a local volume stays with its node:
