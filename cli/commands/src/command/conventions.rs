@@ -10,10 +10,10 @@ use std::collections::BTreeMap;
 const OPTIONS_MAX: usize = 12;
 
 /// The last words of the commands that act, or print a format of their own. All others must take `-o json`.
-const WITHOUT_JSON: &str = "add agent apply approve backup build completion connect convert cordon coredump cp create \
-    delete deploy describe dev doctor down drain exec init issue move new pause port-forward promote push recover refresh \
-    remove restart restore resume revoke rotate rotate-ca rotate-token-key scale server ui uncordon undo up update \
-    wit";
+const WITHOUT_JSON: &str = "add adopt agent apply approve backup build completion connect convert cordon coredump cp \
+    create delete deploy describe dev doctor down drain exec init issue move new pause port-forward promote push recover \
+    refresh remove restart restore resume revoke rotate rotate-ca rotate-token-key scale server ui uncordon undo up \
+    update wit";
 /// The same, where another command with that last word takes it.
 const ALSO_WITHOUT_JSON: [&str; 3] = ["dhow compose logs", "dhow rollout status", "dhow set image"];
 
