@@ -1,6 +1,6 @@
 //! Tests the procedures for one control node that is down, lost or out of disk space.
 
-use crate::harness::{eventually, has_programs};
+use crate::harness::has_programs;
 use crate::machine::{form, three};
 use dhow_testing::{Capability, CommandExt as _, skip_unsupported};
 use std::io::Write as _;
@@ -51,15 +51,14 @@ fn a_full_disk_is_reported_until_space_is_freed() {
     drop(file);
     a.shows(&["status"], "control node c: its disk is almost full");
     // The log is allocated ahead, so it takes large writes to stop the control node.
-    let mut number = 0;
-    eventually(|| {
-        number += 1;
+    let is_stopped = (1..=1_000).any(|number| {
         let (metadata, data) = (serde_json::json!({"name": format!("large-{number}")}), "v".repeat(200_000));
         a.apply(
             &serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"v": data}}),
         );
-        if c.log().contains("is out of service") { Ok(()) } else { Err(format!("c took {number} writes")) }
+        c.log().contains("is out of service")
     });
+    assert!(is_stopped, "c took all writes");
     a.shows(&["status"], "control node c: its disk is almost full");
 
     std::fs::remove_file(filler).unwrap();
