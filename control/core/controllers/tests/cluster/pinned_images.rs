@@ -56,7 +56,11 @@ fn a_revision_keeps_its_digests() {
         ],
         // A fixed image under the tag of an abandoned template.
         &[("push=v2/2 image=v2", "22--", ""), ("crash=a1 undo", "----", ""), ("push=v2/3 image=v2", "33--", "")],
-        &[("push=v2/2 image=v2", "22--", ""), ("crash=a1 off=a2 undo", "-2--", ""), ("push=v2/3 image=v2 on=a2", "32--", "")],
+        &[
+            ("push=v2/2 image=v2", "22--", ""),
+            ("crash=a1 off=a2 undo", "-2--", ""),
+            ("push=v2/3 image=v2 on=a2", "32--", ""),
+        ],
         // Another registry, which only nodes can ask.
         &[
             ("image=r.example/v2", "----", ""),
