@@ -107,6 +107,8 @@ pub(crate) struct Shared {
     commands_ended: AtomicU32,
     /// See [`Container::mark_unresponsive`].
     is_unresponsive: AtomicBool,
+    /// Whether it is a command of `exec`.
+    is_command: bool,
     cpu: Arc<Cpu>,
     computation: ComputationSlot,
     accounts: Accounts,
@@ -120,7 +122,8 @@ pub(crate) struct Shared {
     capture: Option<Arc<Capture>>,
     /// Whom the output of a logged container reaches besides its log.
     tee: Option<Arc<Tee>>,
-    core_dump: Option<PathBuf>,
+    /// Boxed, because most containers have none.
+    core_dump: Option<Box<PathBuf>>,
     /// The standard input that attached clients write to, until it is closed. Boxed, because most containers have none.
     stdin: Option<Box<tokio::sync::Mutex<Option<DuplexStream>>>>,
 }
@@ -508,7 +511,7 @@ impl Shared {
 
     /// Where the memory of an instance that traps is written to, if anywhere.
     pub(crate) fn core_dump(&self) -> Option<&PathBuf> {
-        self.core_dump.as_ref()
+        self.core_dump.as_deref()
     }
 
     pub(crate) fn cpu(&self) -> &Arc<Cpu> {
@@ -630,6 +633,7 @@ pub(crate) fn start(
         commands: AtomicU32::new(0),
         commands_ended: AtomicU32::new(0),
         is_unresponsive: AtomicBool::new(false),
+        is_command: within.is_some(),
         cpu,
         computation: ComputationSlot::default(),
         accounts,
@@ -642,7 +646,7 @@ pub(crate) fn start(
         },
         capture,
         tee,
-        core_dump,
+        core_dump: core_dump.map(Box::new),
         stdin: stdin.map(|stdin| Box::new(tokio::sync::Mutex::new(Some(stdin)))),
     });
     let net = net.with_record(shared.requests.clients.clone());
@@ -650,9 +654,9 @@ pub(crate) fn start(
     let id = engine.register(container.clone());
     let setups = specs.into_iter().map(|spec| spec.into_setup(engine, &net, &shared, &sink)).collect();
     // Whatever happens below, also a panic or the end of the runtime, the container has an end.
-    let guard = EndGuard { shared, engine: engine.clone(), id, is_command: within.is_some() };
+    let guard = EndGuard { shared, engine: engine.clone(), id };
     if let Some(saved) = saved {
-        let (programs, listeners) = (programs.into(), Vec::new());
+        let (programs, listeners) = (programs.into(), Box::default());
         let record = Record { programs, saved, serving, net, sink, _input: input, listeners, guard };
         engine.runtime().spawn(dormancy::start(Box::new(record), setups, ports));
         return container;
@@ -784,13 +788,11 @@ struct EndGuard {
     shared: Arc<Shared>,
     engine: Engine,
     id: u64,
-    /// Whether it is a command of `exec`.
-    is_command: bool,
 }
 
 impl EndGuard {
     fn own_scope(&self) -> Option<&ContainerScope> {
-        self.shared.scope.as_deref().filter(|_| !self.is_command)
+        self.shared.scope.as_deref().filter(|_| !self.shared.is_command)
     }
 
     /// Lets interfaces clean up, delivers the remaining output, and then reports the end.

@@ -60,14 +60,14 @@ pub(super) struct Record {
     pub(super) sink: Sink,
     /// Handlers do not read it, but clients may write to it until the container ends.
     pub(super) _input: InputSource,
-    pub(super) listeners: Vec<Listener>,
+    pub(super) listeners: Box<[Listener]>,
     pub(super) guard: EndGuard,
 }
 
 impl Record {
     async fn finish(mut self: Box<Self>, end: End) {
         // The next attempt binds the same ports as soon as it hears of the exit.
-        self.listeners.clear();
+        self.listeners = Box::default();
         self.guard.finish(end, &self.sink, Vec::new()).await;
     }
 }
@@ -97,7 +97,7 @@ pub(super) async fn start(mut record: Box<Record>, setups: Vec<Setup>, ports: Ve
     let opened = templates(setups, None, &shared).await;
     let templates = match opened.and_then(|templates| Ok((listen(&record.net, &ports)?, templates))) {
         Ok((listeners, templates)) => {
-            record.listeners = listeners;
+            record.listeners = listeners.into();
             templates
         }
         Err(end) => return record.finish(end).await,
@@ -171,7 +171,7 @@ async fn rebuild(record: &mut Record) -> Result<Vec<Template>, End> {
 /// whose templates cannot be rebuilt never is.
 async fn serve(shared: &Arc<Shared>, record: &mut Record, mut templates: Vec<Template>) -> Option<End> {
     let Record { programs, saved, serving, sink, listeners, guard: EndGuard { engine, .. }, .. } = record;
-    let mut ports = Ports::new(mem::take(listeners));
+    let mut ports = Ports::new(mem::take(listeners).into());
     set_working_dir_sources(programs, &mut templates);
     watch_requests(&templates, sink, shared);
     templates.iter().zip(&*saved).for_each(|(template, saved)| template.restore(&saved.history));
@@ -197,7 +197,7 @@ async fn serve(shared: &Arc<Shared>, record: &mut Record, mut templates: Vec<Tem
         },
         never = shared.kill_when_doomed() => match never {},
     };
-    *listeners = ports.into_listeners();
+    *listeners = ports.into_listeners().into();
     for ((saved, template), instances) in saved.iter_mut().zip(&templates).zip(service.instances()) {
         (saved.history, saved.instance_bytes) = (template.history(), instances.instance_bytes());
     }
