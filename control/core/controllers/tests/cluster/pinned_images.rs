@@ -58,8 +58,8 @@ fn a_revision_keeps_its_digests() {
         &[("push=v2/2 image=v2", "22--", ""), ("crash=a1 undo", "----", ""), ("push=v2/3 image=v2", "33--", "")],
         &[
             ("push=v2/2 image=v2", "22--", ""),
-            ("crash=a1 off=a2 undo", "-2--", ""),
-            ("push=v2/3 image=v2 on=a2", "32--", ""),
+            ("crash=a1 off=a2 seconds=60 undo", "-2--", ""),
+            ("push=v2/3 image=v2 evict=a1", "32--", ""),
         ],
         // Another registry, which only nodes can ask.
         &[
