@@ -53,15 +53,18 @@ fn check(cluster: &Cluster, volumes: &[&str]) {
         let running = count("/containerStatuses/0/ready", "true");
         let refused = count("/containerStatuses/0/state/waiting/message", "raise the agent's limit of open files");
         // The last containers that get their mounts can leave no descriptor for their hooks.
-        let refused = refused + count("/containerStatuses/0/state/waiting/reason", "CrashLoopBackOff");
+        let containers = list["items"].as_array().unwrap().iter().map(|pod| &pod["status"]["containerStatuses"][0]);
+        let unexplained = containers.filter(|it| it["ready"] == false && !it["state"].to_string().contains("raise"));
+        let is_backing_off =
+            |it: &&Value| !volumes.is_empty() && it["state"]["waiting"]["reason"] == "CrashLoopBackOff";
+        let backing_off = unexplained.clone().filter(is_backing_off).count();
         let unscheduled = count("/conditions", "Too many pods");
-        let is_settled = running + refused + unscheduled == REPLICAS && running >= 64 && unscheduled > 0;
+        let is_settled = running + refused + backing_off + unscheduled == REPLICAS && running >= 64 && unscheduled > 0;
         let is_settled = is_settled && (refused == 0) == volumes.is_empty();
         is_settled.then_some(()).ok_or_else(|| {
-            let containers = list["items"].as_array().unwrap().iter().map(|pod| &pod["status"]["containerStatuses"][0]);
-            let other =
-                containers.filter(|it| it["ready"] == false).find(|it| !it["state"].to_string().contains("raise"));
-            format!("{running} run, {refused} are refused, {unscheduled} are unscheduled; another has {other:?}")
+            let other = unexplained.clone().find(|it| !is_backing_off(it));
+            let counts = format!("{running} run, {refused} are refused, {backing_off} back off");
+            format!("{counts}, {unscheduled} are unscheduled; another has {other:?}")
         })
     });
     assert!(http_get(cluster.node_port("hello-http"), "/x").contains("you asked for /x"));
