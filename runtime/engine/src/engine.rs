@@ -53,7 +53,7 @@ const DORMANT_AFTER: Duration = Duration::from_secs(5);
 const BUSY_INTERVAL: Duration = Duration::from_secs(5);
 /// How long containers have to end at shutdown after they were killed.
 const SHUTDOWN_MAX: Duration = Duration::from_secs(10);
-/// How long [`Engine::close`] blocks. It takes milliseconds, unless a driver is slow or hangs.
+/// The time limit of [`Engine::close`]. It takes milliseconds, unless a driver is slow or hangs.
 const CLOSE_MAX: Duration = Duration::from_secs(5);
 
 /// How the engine is set up.

@@ -11,7 +11,7 @@ use super::TaskGroups;
 use super::resources::{ControlPlane, Network};
 use crate::pods::Pods;
 
-/// How long the tasks of one group may take to end.
+/// The time limit for the tasks of one group to end.
 const STOP_DEADLINE: Duration = Duration::from_secs(5);
 
 /// Stops a node, at the latest when it is dropped. It is empty once the node has stopped.

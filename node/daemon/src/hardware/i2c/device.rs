@@ -1,6 +1,6 @@
 //! One I²C device of a running node.
 //!
-//! Each transfer opens the bus anew. Linux cannot remove an adapter that is open, and checks only then whether a kernel
+//! Each transfer reopens the bus. Linux cannot remove an adapter that is open, and checks only then whether a kernel
 //! driver has the address. The node sends nothing on its own, because even a read changes the state of some devices.
 
 use std::io;
