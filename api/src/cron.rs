@@ -159,7 +159,8 @@ const WEEKDAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 
 /// The values of a field between `bounds`, and whether it is `*`.
 fn field(text: &str, bounds: (u32, u32), names: &[&str]) -> Result<(u64, bool), String> {
-    let (mut set, mut is_any) = (0, false);
+    let mut set = 0;
+    let mut is_any = false;
     for part in text.split(',') {
         let (values, any) = range(part, bounds, names)?;
         set |= values;
@@ -178,7 +179,9 @@ fn range(text: &str, (min, max): (u32, u32), names: &[&str]) -> Result<(u64, boo
         word.parse().map_err(|_| format!("failed to parse int from {word}: invalid syntax"))
     };
     let mut slashes = text.split('/');
-    let (ends, step, more) = (slashes.next().unwrap_or_default(), slashes.next(), slashes.next());
+    let ends = slashes.next().unwrap_or_default();
+    let step = slashes.next();
+    let more = slashes.next();
     if more.is_some() {
         return Err(format!("too many slashes: {text}"));
     }

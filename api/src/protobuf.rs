@@ -76,7 +76,8 @@ pub(crate) fn to_tree_as(bytes: &[u8], expected: Option<&Type>) -> Result<Tree, 
 /// Encodes an object by its `apiVersion` and `kind`.
 pub fn from_tree(tree: &Tree) -> Result<Vec<u8>, WireError> {
     let text = |key: &str| tree.get(key).and_then(Tree::as_str).unwrap_or("");
-    let (api_version, kind) = (text("apiVersion"), text("kind"));
+    let api_version = text("apiVersion");
+    let kind = text("kind");
     let unknown = || WireError::UnknownKind { api_version: api_version.to_owned(), kind: kind.to_owned() };
     let mut body = Writer::default();
     put_type(&mut body, api_version, kind);
@@ -156,7 +157,9 @@ fn put_type(out: &mut Writer, api_version: &str, kind: &str) {
 
 fn envelope(bytes: &[u8], expected: Option<&Type>, depth: usize) -> Result<Tree, WireError> {
     let mut unknown = Reader(bytes.strip_prefix(MAGIC).ok_or(WireError::Magic)?);
-    let (mut api_version, mut kind, mut raw) = (String::new(), String::new(), &[][..]);
+    let mut api_version = String::new();
+    let mut kind = String::new();
+    let mut raw = &[][..];
     while let Some((number, value)) = unknown.next()? {
         match (number, value) {
             (1, Value::Bytes(meta)) => {
@@ -274,7 +277,8 @@ fn read_entries(
 
 fn read_pair(value: Value<'_>, entry: &FieldType, field: &Field, depth: usize) -> Result<(String, Tree), WireError> {
     let mut reader = Reader(value.bytes(field)?);
-    let (mut key, mut found) = (String::new(), None);
+    let mut key = String::new();
+    let mut found = None;
     while let Some((number, value)) = reader.next()? {
         match (number, entry) {
             (1, _) => key = value.text(field.json)?,
@@ -357,7 +361,9 @@ fn read_object_or(
     field: &Field,
     depth: usize,
 ) -> Result<Tree, WireError> {
-    let (object, mut found, mut list) = (FieldType::Object(name), None, Vec::new());
+    let object = FieldType::Object(name);
+    let mut found = None;
+    let mut list = Vec::new();
     let mut reader = Reader(bytes);
     while let Some((at, value)) = reader.next()? {
         match (instead, at) {
@@ -374,7 +380,9 @@ fn read_object_or(
 }
 
 fn read_int_or_string(bytes: &[u8], field: &Field) -> Result<Tree, WireError> {
-    let (mut is_text, mut number, mut text) = (false, 0, String::new());
+    let mut is_text = false;
+    let mut number = 0;
+    let mut text = String::new();
     let mut reader = Reader(bytes);
     while let Some((at, value)) = reader.next()? {
         match at {
@@ -393,7 +401,8 @@ fn read_time(bytes: &[u8], ty: &FieldType, field: &Field) -> Result<Option<Tree>
     if bytes.is_empty() {
         return Ok(None);
     }
-    let (mut seconds, mut nanos) = (0, 0);
+    let mut seconds = 0;
+    let mut nanos = 0;
     let mut reader = Reader(bytes);
     while let Some((at, value)) = reader.next()? {
         match at {

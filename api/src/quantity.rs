@@ -100,7 +100,8 @@ impl Quantity {
         };
         match form {
             Form::Binary => {
-                let (mut value, mut suffix) = (nanos / NANO, "");
+                let mut value = nanos / NANO;
+                let mut suffix = "";
                 for (name, _) in BINARY {
                     if value % 1024 != 0 {
                         break;
@@ -110,7 +111,8 @@ impl Quantity {
                 format!("{sign}{value}{suffix}")
             }
             Form::Decimal | Form::Exponent => {
-                let (mut value, mut exponent) = (nanos, -9);
+                let mut value = nanos;
+                let mut exponent = -9;
                 while value % 1000 == 0 && exponent < 18 {
                     (value, exponent) = (value / 1000, exponent + 3);
                 }
@@ -155,7 +157,8 @@ impl Quantity {
 }
 
 fn round_up(nanos: i128, unit: i128) -> i128 {
-    let (whole, rest) = (nanos / unit, nanos % unit);
+    let whole = nanos / unit;
+    let rest = nanos % unit;
     whole + if rest == 0 { 0 } else { rest.signum() }
 }
 
@@ -222,7 +225,8 @@ fn scaled(whole: &str, fraction: &str, scale: Scale) -> i128 {
 
 /// A binary suffix on a number of very many digits: its finest digits are given up before multiplying.
 fn two_scaled_large(value: i128, bits: u32, power: i32) -> i128 {
-    let (mut value, mut power) = (value, power);
+    let mut value = value;
+    let mut power = power;
     while value > (i128::MAX >> bits) {
         (value, power) = (value / 10, power + 1);
     }

@@ -267,8 +267,8 @@ mod tests {
         done["status"] = json!({"phase": "Succeeded"});
         let claim = json!({"spec": {"storageClassName": "fast", "resources": {"requests": {"storage": "1Gi"}}}});
         let service = json!({"spec": {"type": "LoadBalancer", "ports": [{}, {}]}});
-        let (two, all) =
-            (json!({"deviceClassName": "a", "count": 2}), json!({"deviceClassName": "a", "allocationMode": "All"}));
+        let two = json!({"deviceClassName": "a", "count": 2});
+        let all = json!({"deviceClassName": "a", "allocationMode": "All"});
         let negative = json!({"deviceClassName": "a", "count": -9});
         let devices = json!({"spec": {"devices": {"requests": [{"exactly": two}, {"exactly": negative}, {"firstAvailable": [two, all]}]}}});
         let of_class = "fast.storageclass.storage.k8s.io";

@@ -412,7 +412,8 @@ impl FieldSelector {
 /// Splits at commas that no backslash stands before.
 fn split_terms(text: &str) -> Vec<&str> {
     let mut parts = Vec::new();
-    let (mut begin, mut escaped) = (0, false);
+    let mut begin = 0;
+    let mut escaped = false;
     for (at, c) in text.char_indices() {
         match c {
             '\\' if !escaped => {

@@ -129,7 +129,10 @@ pub fn since(then: Option<Time>, now: Time) -> String {
 /// A duration in two or three significant digits, as all of Kubernetes' tools write it: `90s`, `5m30s`, `3h`, `12d`.
 pub fn human_duration(ms: i64) -> String {
     let seconds = ms / 1000;
-    let (minutes, hours, days, years) = (seconds / 60, seconds / 3600, seconds / 86_400, seconds / (86_400 * 365));
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
+    let days = seconds / 86_400;
+    let years = seconds / (86_400 * 365);
     match seconds {
         ..-1 => "<invalid>".to_owned(),
         -1 => "0s".to_owned(),
@@ -155,7 +158,9 @@ mod tests {
 
     #[test]
     fn durations_read_as_kubectl_shows_them() {
-        let (minute, hour, day) = (60, 3600, 86_400);
+        let minute = 60;
+        let hour = 3600;
+        let day = 86_400;
         let cases = [
             (-2, "<invalid>"),
             (-1, "0s"),

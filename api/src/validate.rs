@@ -345,7 +345,8 @@ fn common_meta(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
 }
 
 fn owner_references(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
-    let (mut controller, mut is_told): (Option<String>, bool) = (None, false);
+    let mut controller: Option<String> = None;
+    let mut is_told: bool = false;
     for owner in meta::owner_refs(tree) {
         let version = owner.api_version.rsplit('/').next().unwrap_or("");
         if version.is_empty() {

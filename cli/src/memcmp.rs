@@ -39,7 +39,8 @@ unsafe fn compare(left: *const u8, right: *const u8, len: usize) -> c_int {
     loop {
         // SAFETY: `at` is at most `len - WORD`.
         let word = |start: *const u8| unsafe { start.add(at).cast::<u64>().read_unaligned() };
-        let (one, other) = (word(left), word(right));
+        let one = word(left);
+        let other = word(right);
         if one != other || at == last {
             return u64::from_be(one).cmp(&u64::from_be(other)) as c_int;
         }
@@ -55,9 +56,11 @@ mod tests {
     #[test]
     fn the_first_difference_within_the_length_decides() {
         for (len, at) in (0..40).flat_map(|len| (0..40).map(move |at| (len, at))) {
-            let (mut high, low) = ([1_u8; 41], [1_u8; 41]);
+            let mut high = [1_u8; 41];
+            let low = [1_u8; 41];
             (high[at], high[at + 1]) = (0xff, 0);
-            let (high, low) = (high.as_ptr().cast(), low.as_ptr().cast());
+            let high = high.as_ptr().cast();
+            let low = low.as_ptr().cast();
             // SAFETY: both arrays are longer than `len`.
             let found = unsafe { [memcmp(high, low, len), -memcmp(low, high, len), bcmp(low, high, len)] };
             assert_eq!(found.map(c_int::signum), [c_int::from(at < len); 3], "{len} bytes that differ at {at}");

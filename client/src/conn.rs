@@ -111,7 +111,8 @@ impl Client {
         let urls = std::iter::once(&config.server).chain(&config.others);
         let servers = urls.map(|url| Server::parse(url)).collect::<Result<Vec<_>, _>>()?;
         let target = RwLock::new(Target::new(servers, tls));
-        let (connection, bearers) = (Mutex::new(None), Mutex::new(None));
+        let connection = Mutex::new(None);
+        let bearers = Mutex::new(None);
         let (moved, generation, connected, warn) = Default::default();
         Ok(Self {
             inner: Arc::new(Inner { config, profile, target, moved, generation, connected, connection, bearers, warn }),

@@ -99,7 +99,9 @@ pub(crate) async fn connect(
     windows: Windows,
     profile: Option<&dyn Profile>,
 ) -> Result<Connection, ClientError> {
-    let (tls, timeout, keep_alive) = (choice.tls.clone(), timeout_for(choice), choice.keep_alive);
+    let tls = choice.tls.clone();
+    let timeout = timeout_for(choice);
+    let keep_alive = choice.keep_alive;
     let lost = |source| ClientError::Connect { server: server.url.clone(), source };
     let tls: Box<dyn Stream> = if let Some(profile) = profile {
         profile.dial(server, tls, timeout).await.map_err(lost)?
@@ -123,7 +125,8 @@ fn handshake<'a>(
     Box::pin(async move {
         let (ping, ping_timeout) =
             choice.keep_alive.map_or((KEEP_ALIVE, KEEP_ALIVE), |slow| (slow.ping, SLOW_PING_TIMEOUT));
-        let (io, received) = (Gather::new(tls), Arc::<AtomicUsize>::default());
+        let io = Gather::new(tls);
+        let received = Arc::<AtomicUsize>::default();
         let crew = InlineExecutor::default();
         let handshake = http2::Builder::new(crew.clone())
             .timer(hyper_util::rt::TokioTimer::new())
@@ -167,7 +170,8 @@ pub(crate) async fn dial_named(
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let attempt = |proxy: Option<&'static Proxy>| -> BoxFuture<'_, std::io::Result<TlsStream<TcpStream>>> {
         let tcp = proxy.map_or_else(|| dhow_outbound::connect(host, port), |proxy| proxy.tunnel(host, port));
-        let (tls, name) = (TlsConnector::from(tls.clone()), name.clone());
+        let tls = TlsConnector::from(tls.clone());
+        let name = name.clone();
         let connect = async move { tls.connect(name, tcp.await?).await };
         Box::pin(async move { tokio::time::timeout(timeout, connect).await.map_err(|_| std::io::ErrorKind::TimedOut)? })
     };

@@ -45,7 +45,8 @@ impl Client {
     /// to reveal a dead connection. It waits while data arrives: on a slow link, the response may follow an image.
     pub fn check_server(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let (silence, has_choice) = (self.choice().keep_alive.map(|slow| slow.silence), self.server_count() > 1);
+            let silence = self.choice().keep_alive.map(|slow| slow.silence);
+            let has_choice = self.server_count() > 1;
             if !has_choice && silence.is_none() {
                 return;
             }

@@ -250,7 +250,8 @@ mod tests {
             Frame::End,
         ];
         for size in 1..sent.len() {
-            let (mut frames, mut found) = (Frames::default(), Vec::new());
+            let mut frames = Frames::default();
+            let mut found = Vec::new();
             for piece in sent.chunks(size) {
                 frames.buffer.extend_from_slice(piece);
                 while let Some(frame) = frames.next().unwrap() {

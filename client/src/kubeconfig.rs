@@ -195,7 +195,8 @@ impl Kubeconfig {
         };
         let server = cluster.server.get().ok_or("its cluster has no `server`")?.trim_end_matches('/');
         let server = if server.contains("://") { server.to_owned() } else { format!("https://{server}") };
-        let (authority, data) = (&cluster.certificate_authority, &cluster.certificate_authority_data);
+        let authority = &cluster.certificate_authority;
+        let data = &cluster.certificate_authority_data;
         let config = Config {
             others: cluster.servers_besides(&server),
             server,
@@ -381,7 +382,8 @@ users: [{name: u, user: {token: of-b}}]",
             ("clusters: [", "clusters: [{name: other, cluster: {extensions: null}}, ", ""),
             ("user: u, ", "", ""),
         ] {
-            let (file, mut said) = (Kubeconfig::default().with(Path::new("k"), &base.replace(from, to)), String::new());
+            let file = Kubeconfig::default().with(Path::new("k"), &base.replace(from, to));
+            let mut said = String::new();
             let failed = file.unwrap().client(Overrides::default(), |warning| said.push_str(&warning)).err();
             said.extend(failed.map(|error| error.to_string()));
             assert!(said.contains(expected) && said.is_empty() == expected.is_empty(), "{to}: {said}");
@@ -391,8 +393,8 @@ users: [{name: u, user: {token: of-b}}]",
 
     #[test]
     fn files_from_windows_are_read() {
-        let (file, text) =
-            (tempfile::NamedTempFile::new().unwrap(), format!("\u{feff}{}", GOOD.trim().replace('\n', "\r\n")));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = format!("\u{feff}{}", GOOD.trim().replace('\n', "\r\n"));
         for bytes in [text.encode_utf16().flat_map(u16::to_le_bytes).collect(), text.into_bytes()] {
             std::fs::write(&file, bytes).unwrap();
             assert_eq!(Config::from_kubeconfig(file.path()).unwrap().namespace, "shop");

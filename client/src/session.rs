@@ -117,7 +117,8 @@ impl SessionOutput {
 
 /// What a message says. Servers begin with an empty one.
 fn read(message: &Bytes) -> Option<SessionEvent> {
-    let (channel, bytes) = (*message.first()?, message.slice(1..));
+    let channel = *message.first()?;
+    let bytes = message.slice(1..);
     match channel {
         _ if bytes.is_empty() => None,
         STDOUT => Some(SessionEvent::Stdout(bytes)),

@@ -78,7 +78,8 @@ impl Target {
 
     /// Whom to call now, and who comes next if that one does not answer.
     pub(crate) fn choice(&self) -> TargetSnapshot {
-        let (after, before) = (&self.servers[self.at..], &self.servers[..self.at]);
+        let after = &self.servers[self.at..];
+        let before = &self.servers[..self.at];
         let servers = after.iter().chain(before).cloned().collect();
         TargetSnapshot { servers, tls: self.tls.own.clone(), keep_alive: self.keep_alive, version: self.version }
     }

@@ -166,7 +166,8 @@ impl<T: DeserializeOwned> Watcher<T> {
             let body = self.client.read(&self.path, "application/json").await?;
             return self.restart(&body);
         };
-        let (mut objects, mut query) = (Vec::new(), format!("limit={limit}"));
+        let mut objects = Vec::new();
+        let mut query = format!("limit={limit}");
         loop {
             let page = self.client.read(&with_query(&self.path, &query), "application/json").await;
             // A busy server may forget the state of the first page before the last is read. Larger pages take less time.
@@ -204,7 +205,8 @@ impl<T: DeserializeOwned> Watcher<T> {
             // Items of a typed list may leave out what the list says of all of them.
             let text = match kind.strip_suffix("List") {
                 Some(kind) if own_kind.is_none() => {
-                    let (api_version, kind) = (Tree::from(&*api_version), Tree::from(kind));
+                    let api_version = Tree::from(&*api_version);
+                    let kind = Tree::from(kind);
                     Cow::Owned(format!(r#"{{"apiVersion":{api_version},"kind":{kind},{}"#, &item.get()[1..]))
                 }
                 _ => Cow::Borrowed(item.get()),

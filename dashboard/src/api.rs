@@ -108,8 +108,10 @@ mod tests {
     #[test]
     fn only_listed_requests_are_passed_on() {
         // The reason of the refusal with full access, and with `--read-only`.
-        let (allowed, write) = (["", ""], ["", "ReadOnly"]);
-        let (refused, stream) = (["Forbidden"; 2], ["BadRequest"; 2]);
+        let allowed = ["", ""];
+        let write = ["", "ReadOnly"];
+        let refused = ["Forbidden"; 2];
+        let stream = ["BadRequest"; 2];
         for (request, expected) in [
             ("GET /api/v1/pods?labelSelector=a%2Fb", allowed),
             ("GET /apis/apps/v1", allowed),

@@ -37,7 +37,8 @@ impl Diagnoses {
         let scope = self.0.get(namespace);
         let Some(report) = scope.within_pauses(2) else { return scope.examine(&shared.client, namespace).await };
         if scope.within_pauses(1).is_none() && scope.turn.try_lock().is_ok() {
-            let (client, namespace) = (shared.client.clone(), namespace.map(str::to_owned));
+            let client = shared.client.clone();
+            let namespace = namespace.map(str::to_owned);
             shared.tasks.spawn("diagnosis", async move {
                 scope.examine(&client, namespace.as_deref()).await;
             });
@@ -55,7 +56,8 @@ impl Diagnoses {
 impl Scope {
     fn within_pauses(&self, pauses: u64) -> Option<Arc<Report>> {
         let guard = self.last.lock();
-        let (last, time) = (guard.as_ref()?, now());
+        let last = guard.as_ref()?;
+        let time = now();
         (last.ended <= time && time.ms_since(last.ended) < pauses * last.pause_ms).then(|| last.report.clone())
     }
 

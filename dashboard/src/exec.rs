@@ -15,7 +15,8 @@ pub(crate) fn open(shared: &Shared, query: &Query<'_>, request: Request) -> Resu
     let mut path = format!("{}/exec?command=sh&stdin=true&stdout=true&tty=true", pod_path(query)?);
     path.extend(query.non_empty("container").map(|name| format!("&container={}", escape(name))));
     let number = |key, default| query.get(key).and_then(|text| text.parse().ok()).unwrap_or(default);
-    let (size, client) = ((number("cols", 80), number("rows", 24)), shared.client.clone());
+    let size = (number("cols", 80), number("rows", 24));
+    let client = shared.client.clone();
     socket::accept(&shared.tasks, request, async move |mut socket| {
         let end = match relay(&client, &path, size, &mut socket).await {
             Ok(None) => return,

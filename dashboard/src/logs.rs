@@ -70,8 +70,10 @@ pub(crate) async fn follow(client: &Client, request: LogsRequest, sink: &Sink) -
         None => format!("labelSelector={}", escape(request.selector.as_deref().unwrap_or_default())),
     };
     let path = format!("{}?{filter}", resource_path("", "v1", "pods", Some(&request.namespace), None));
-    let ((refused, mut refusals), request) = (mpsc::channel(1), &Arc::new(request));
-    let (sources, tasks) = (BTreeMap::new(), JoinSet::new());
+    let (refused, mut refusals) = mpsc::channel(1);
+    let request = &Arc::new(request);
+    let sources = BTreeMap::new();
+    let tasks = JoinSet::new();
     let mut readers = Readers { client, request, sink, sources, tasks, refused, is_synced: false, is_full: false };
     tokio::select! {
         failure = watch::follow(client, &path, Form::Objects, |update| readers.apply(update)) => Err(failure),
@@ -199,7 +201,8 @@ impl Reader {
             };
             if time > sent_until {
                 self.last_time.clone_from(&time);
-                let (pod, container) = (self.pod.clone(), self.container.clone());
+                let pod = self.pod.clone();
+                let container = self.container.clone();
                 self.sink.log(Some(LogLine { pod, container, time, text: text.to_owned() }));
             }
         }
@@ -224,7 +227,8 @@ mod tests {
 
     #[test]
     fn a_long_line_is_cut_between_characters_and_marked() {
-        let (fits, long) = ("x".repeat(LINE_BYTES_MAX), "€".repeat(LINE_BYTES_MAX));
+        let fits = "x".repeat(LINE_BYTES_MAX);
+        let long = "€".repeat(LINE_BYTES_MAX);
         assert_eq!(decode(fits.as_bytes()), fits);
         assert_eq!(decode(&long.as_bytes()[..=LINE_BYTES_MAX]), "€".repeat(LINE_BYTES_MAX / 3) + CUT_MARK);
     }

@@ -36,7 +36,8 @@ pub(crate) async fn read_usage<T>(client: &Client, parse: fn(&[u8]) -> Option<T>
         (name, timeout(NODE_TIMEOUT, client.request(Method::GET, &path, "*/*", None)).await)
     };
     let mut answers = stream::iter(names).map(read).buffer_unordered(NODES_AT_ONCE);
-    let (mut by_node, mut missing) = (BTreeMap::new(), Vec::new());
+    let mut by_node = BTreeMap::new();
+    let mut missing = Vec::new();
     while let Some((name, answer)) = answers.next().await {
         let parsed = match answer {
             Ok(Ok(answer)) if answer.status == 403 => return Err(refusal(403, &answer.body).into()),

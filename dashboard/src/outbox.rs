@@ -246,7 +246,8 @@ mod tests {
         let outbox = Arc::new(Outbox::default());
         let sink = Sink::new(outbox.clone(), 1);
         for number in 0..10 {
-            let (time, text) = (number.to_string(), "x".repeat(LOG_BYTES_MAX / 3));
+            let time = number.to_string();
+            let text = "x".repeat(LOG_BYTES_MAX / 3);
             sink.log(Some(LogLine { pod: "p".into(), container: "c".into(), time, text }));
         }
         let message = &batch(&outbox).await[0];

@@ -50,7 +50,8 @@ impl Programs {
         let events = client.get(&format!("{events}?fieldSelector={selector}")).await.unwrap_or_default();
         let mut containers = Vec::new();
         for container in meta::list(&pod, "spec.initContainers").iter().chain(meta::list(&pod, "spec.containers")) {
-            let (name, image) = (meta::text(container, "name"), meta::text(container, "image"));
+            let name = meta::text(container, "name");
+            let image = meta::text(container, "image");
             let status = statuses(&pod).find(|status| status["name"] == name).unwrap_or(&Tree::Null);
             let described = self.describe(&running_image(image, meta::text(status, "imageID"))).await;
             let (fault, notice) = match handler_failure(client, &pod, status).await {
@@ -71,7 +72,8 @@ impl Programs {
     }
 
     pub(crate) async fn upload(&self, query: &Query<'_>, request: Request) -> Result<Tree, Failure> {
-        let (namespace, name) = (required(query, "namespace")?, required(query, "name")?);
+        let namespace = required(query, "namespace")?;
+        let name = required(query, "name")?;
         let program = read_body(request.into_body(), UPLOAD_BYTES_MAX).await?;
         self.images.upload(namespace, name, program).await.map_err(|message| Failure::new(422, "Invalid", message))
     }
@@ -102,7 +104,8 @@ fn running_image(image: &str, image_id: &str) -> String {
 }
 
 fn compile_state(status: &Tree, events: &[Tree]) -> Tree {
-    let (waiting, message) = (&status["state"]["waiting"], meta::text(status, "state.waiting.message"));
+    let waiting = &status["state"]["waiting"];
+    let message = meta::text(status, "state.waiting.message");
     let has_run =
         ["state.running", "state.terminated", "lastState.terminated"].iter().any(|at| meta::at(status, at).is_some());
     let state = match meta::text(waiting, "reason") {

@@ -91,7 +91,8 @@ pub(crate) fn required<'a>(query: &'a Query<'_>, key: &str) -> Result<&'a str, F
 
 /// Returns the API path of the Pod that `?namespace=&pod=` names.
 pub(crate) fn pod_path(query: &Query<'_>) -> Result<String, Failure> {
-    let (namespace, pod) = (required(query, "namespace")?, required(query, "pod")?);
+    let namespace = required(query, "namespace")?;
+    let pod = required(query, "pod")?;
     Ok(dhow_client::resource_path("", "v1", "pods", Some(namespace), Some(pod)))
 }
 

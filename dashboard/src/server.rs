@@ -171,7 +171,8 @@ async fn serve_connection(shared: Arc<Shared>, stream: TcpStream) {
 }
 
 async fn route(shared: &Arc<Shared>, request: Request) -> Result<Response, Failure> {
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     shared.guard.check_source(&method, request.headers())?;
     match (method.as_str(), uri.path()) {
         ("POST", "/ui/login") => return log_in(shared, request).await,

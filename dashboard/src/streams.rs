@@ -68,14 +68,16 @@ async fn serve(shared: Arc<Shared>, socket: Socket) {
     };
     let receive = async {
         // Dropping the set ends all streams.
-        let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<u64, AbortHandle>::new());
+        let mut tasks = JoinSet::new();
+        let mut running = BTreeMap::<u64, AbortHandle>::new();
         while let Some(Ok(message)) = receiver.next().await {
             let Message::Text(text) = message else { continue };
             let Ok(Head { op, id }) = serde_json::from_str(&text) else { return };
             while tasks.try_join_next().is_some() {}
             running.retain(|_, task| !task.is_finished());
             running.remove(&id).inspect(|task| task.abort());
-            let (shared, mut sink) = (shared.clone(), Sink::new(outbox.clone(), id));
+            let shared = shared.clone();
+            let mut sink = Sink::new(outbox.clone(), id);
             if op == "stop" {
                 continue;
             } else if running.len() >= STREAMS_MAX {

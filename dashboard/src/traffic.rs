@@ -128,7 +128,8 @@ impl Map<'_> {
             edge["denied"] = counts.iter().filter_map(|(counter, count)| self.denial(pair, counter, count)).collect();
             calls.push((ends, edge));
         }
-        let (mut nodes, mut edges) = (BTreeMap::new(), Vec::new());
+        let mut nodes = BTreeMap::new();
+        let mut edges = Vec::new();
         for (ends, mut edge) in calls {
             (edge["source"], edge["destination"]) = (ends[0]["id"].clone(), ends[1]["id"].clone());
             edges.push(without_nulls(edge));
@@ -144,7 +145,8 @@ impl Map<'_> {
         counts: &BTreeMap<Counter, counters::Count>,
         window_ms: u64,
     ) -> Option<([Tree; 2], Tree)> {
-        let (mut reasons, mut rate) = (Vec::new(), 0.0);
+        let mut reasons = Vec::new();
+        let mut rate = 0.0;
         for (counter, count) in counts.iter().filter(|(_, count)| count.recent > 0.0) {
             if let Counter::ProxyErrors(reason) = counter {
                 reasons.push(reason);
@@ -200,7 +202,8 @@ impl Map<'_> {
                 }
         };
         let policies: Vec<&str> = self.policies.iter().filter(applies).map(meta::name).collect();
-        let (total, recent) = (count.total as u64, count.recent as u64);
+        let total = count.total as u64;
+        let recent = count.recent as u64;
         let (port, protocol) = port.clone().unzip();
         Some(without_nulls(json!({
             "direction": direction, "port": port, "protocol": protocol,

@@ -246,10 +246,8 @@ mod tests {
 
     #[test]
     fn requests_that_were_not_measured_are_not_zero() {
-        let (http, tls) = (
-            json!({"http": {"milliRequestsPerSecond": 2000, "milliAbandonedPerSecond": 500}}),
-            json!({"tcp": {"milliConnectionsOpen": 1000}}),
-        );
+        let http = json!({"http": {"milliRequestsPerSecond": 2000, "milliAbandonedPerSecond": 500}});
+        let tls = json!({"tcp": {"milliConnectionsOpen": 1000}});
         for (containers, expected) in [
             (json!([{}]), json!([null, null, 0.0, 0.0])),
             (json!([tls]), json!([null, null, 1.0, 0.0])),

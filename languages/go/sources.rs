@@ -13,7 +13,9 @@ const CONSTRAINT_BYTES_MAX: usize = 1024;
 pub(super) fn of(folder: Folder<'_>, entry: &str) -> Option<Sources> {
     let manifest = folder.text("go.mod")?;
     let module = regex(r#"(?m)^\s*module\s+"?([^\s"]+)"#).captures(&manifest)?.get(1)?.as_str();
-    let (mut sources, mut pending, mut seen) = (Sources::default(), vec![join(".", entry)], BTreeSet::new());
+    let mut sources = Sources::default();
+    let mut pending = vec![join(".", entry)];
+    let mut seen = BTreeSet::new();
     while let Some(package) = pending.pop() {
         if !seen.insert(package.clone()) {
             continue;
@@ -33,7 +35,8 @@ pub(super) fn of(folder: Folder<'_>, entry: &str) -> Option<Sources> {
 }
 
 fn go_imports(text: &str) -> Vec<&str> {
-    let (mut imports, mut is_in_block) = (Vec::new(), false);
+    let mut imports = Vec::new();
+    let mut is_in_block = false;
     for (_, line) in code_lines(text) {
         let line = line.split("//").next().unwrap_or_default().trim();
         if is_in_block || ["import ", "import(", "import\t"].iter().any(|start| line.starts_with(start)) {

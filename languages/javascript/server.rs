@@ -64,7 +64,8 @@ fn recipe(text: &str, read: Read<'_>, _: Profile) -> Result<Option<Recipe>, Stri
     recipe.tools.push(Tool::program("npm"));
     recipe.ignore.extend(package["scripts"]["build"].is_string().then(|| "/dist/".to_owned()));
     recipe.ignore.push("*.tsbuildinfo".to_owned());
-    let (app, files) = (app.unwrap_or_default(), Vec::from_iter(FILES.iter().map(|it| it.path)));
+    let app = app.unwrap_or_default();
+    let files = Vec::from_iter(FILES.iter().map(|it| it.path));
     let text = json!({"entry": app.entry, "commands": app.commands, "files": files}).to_string();
     let embedded = FILES.iter().map(|it| File { path: it.path, text: it.text.to_owned() });
     recipe.files = embedded.chain([File { path: "node-settings.json", text }]).collect();

@@ -16,7 +16,8 @@ pub(super) fn of(folder: Folder<'_>, entry: &str) -> Sources {
         [path.to_owned()].into_iter().chain(tried).find(|path| paths.contains(path.as_str()))
     };
     let packages = crate::libraries::direct(&super::LANGUAGE, folder.read).unwrap_or_default();
-    let (mut sources, mut pending) = (Sources::default(), Vec::from_iter(resolve(&join(".", entry))));
+    let mut sources = Sources::default();
+    let mut pending = Vec::from_iter(resolve(&join(".", entry)));
     let mut seen = BTreeSet::new();
     while let Some(path) = pending.pop() {
         let Some(text) = folder.text(&path).filter(|_| seen.insert(path.clone())) else { continue };

@@ -42,7 +42,8 @@ const DATABASES: &str = r"\.(db|sqlite3?)(-journal|-shm|-wal)?$";
 const PACKED_MIB_MAX: u64 = 256;
 
 pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Result<BTreeSet<PathBuf>, String> {
-    let (tree, data) = (selection.tree, regex(DATA));
+    let tree = selection.tree;
+    let data = regex(DATA);
     let mut present = files_below(selection, Path::new(""))?;
     // SQL outside a package is more often a dump than a schema.
     let is_schema = |file: &Path| has_ending(file, "sql") && tree.kind(&file.with_file_name("__init__.py")).is_some();
@@ -80,7 +81,8 @@ pub(super) fn select(selection: &mut Selection<'_>, patterns: &[String]) -> Resu
 
 /// Leaves out hidden files and installed modules.
 fn files_below(selection: &mut Selection<'_>, folder: &Path) -> Result<BTreeSet<PathBuf>, String> {
-    let (tree, mut files) = (selection.tree, BTreeSet::new());
+    let tree = selection.tree;
+    let mut files = BTreeSet::new();
     let skips = |path: &Path| {
         path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."))
             || Toolchain::owns(path, &|marker| tree.kind(&path.join(marker)).is_some() && !tree.is_link(path))

@@ -67,7 +67,9 @@ fn project(_: &str, text: &str, _: Read<'_>) -> Result<Option<Vec<String>>, Stri
 
 fn pip(path: &str, _: &str, read: Read<'_>) -> Result<Option<Vec<String>>, String> {
     let option = Regex::new(r"^(-r|--requirement|-c|--constraint)[\s=]*(.+)").expect("the pattern is valid");
-    let (mut lines, mut files, mut next) = (Vec::new(), vec![path.to_owned()], 0);
+    let mut lines = Vec::new();
+    let mut files = vec![path.to_owned()];
+    let mut next = 0;
     while let Some(path) = files.get(next).cloned() {
         next += 1;
         if next > INCLUDES_MAX {
@@ -123,7 +125,8 @@ fn packages(parent: &Value, key: &str) -> Result<Option<Vec<String>>, String> {
 /// Converts Poetry's `^1.2`, `~1.2` and `1.2` to pip's syntax.
 fn specifier(version: &str) -> Option<String> {
     let convert = |part: &str| {
-        let (part, number) = (part.trim(), part.trim().trim_start_matches(['^', '~']).trim());
+        let part = part.trim();
+let number = part.trim_start_matches(['^', '~']).trim();
         let fields: Vec<&str> = number.split('.').collect();
         let fixed = match part.chars().next()? {
             '*' => return Some(String::new()),

@@ -12,7 +12,8 @@ pub(super) fn of(folder: Folder<'_>, entry: &str) -> Option<Sources> {
     let own = parents.find(|package| manifest(package).is_some())?;
     let root: Table = toml::from_str(&manifest("")?).unwrap_or_default();
     let inherited = |name: &str| root.get("workspace")?.get("dependencies")?.get(name)?.get("path")?.as_str();
-    let (mut pending, mut seen) = (vec![own.to_owned()], BTreeSet::new());
+    let mut pending = vec![own.to_owned()];
+    let mut seen = BTreeSet::new();
     while let Some(package) = pending.pop() {
         let Some(text) = manifest(&package).filter(|_| !package.starts_with("..") && seen.insert(package.clone()))
         else {

@@ -136,7 +136,8 @@ mod tests {
         tables.dedup();
         for (table, title) in tables {
             lines.push(format!("\n## {title}\n\n| Library | Version | Result | Note |\n|---|---|---|---|\n"));
-            let (mut rows, mut seen) = (rows(table), BTreeSet::new());
+            let mut rows = rows(table);
+            let mut seen = BTreeSet::new();
             rows.cold_sort_by_key(|row| row.status);
             for Library { names, status, version, note } in rows {
                 assert!(names.iter().all(|name| seen.insert(normalize(name))), "{names:?} has two rows");

@@ -87,7 +87,8 @@ mod tests {
     #[test]
     fn the_condition_follows_the_reports_and_keeps_its_start() {
         let sound = json!({"status": {"conditions": [{"type": "Replicated"}]}});
-        let (mut claim, paths) = (sound.clone(), |text: &str| text.split_terminator(' ').map(str::to_owned).collect());
+        let mut claim = sound.clone();
+        let paths = |text: &str| text.split_terminator(' ').map(str::to_owned).collect();
         for (second, databases, logs, files, reason, end) in [
             (1, "", "a-wal.damaged", "", COMMITS_LOST, "`a-wal.damaged`."),
             (2, "a\n", "", "", CORRUPT, "`a\\n`."),

@@ -23,7 +23,8 @@ pub fn is_in_time(pod: &Tree, now: Time) -> bool {
     if let Some(wait) = meta::condition(pod, code::CONDITION).filter(|it| it["reason"] == code::WAITING) {
         return is_within(meta::time(wait, "lastTransitionTime"), code::WAIT_MAX_MS + STEP_MS);
     }
-    let (mut runs, mut is_in_time) = (false, true);
+    let mut runs = false;
+    let mut is_in_time = true;
     for (specs, statuses) in [("initContainers", "initContainerStatuses"), ("containers", "containerStatuses")] {
         for status in pod["status"][statuses].as_array().into_iter().flatten().filter(|it| it["ready"] != true) {
             let Some(started) = meta::time(status, "state.running.startedAt") else { continue };
@@ -128,7 +129,8 @@ mod tests {
     #[test]
     fn a_restart_gives_no_new_time_to_a_container_that_had_used_up_its_own() {
         let at = |second: i64| Time::from_secs(second).to_rfc3339();
-        let (plain, slow) = (json!([{}]), json!([{"startupProbe": {"failureThreshold": 30}}]));
+        let plain = json!([{}]);
+        let slow = json!([{"startupProbe": {"failureThreshold": 30}}]);
         let beside_slow = json!([{}, slow[0]]);
         for (why, specs, grace_s, unready_at, ended_at, reason, expected) in [
             ("it was never ready", &plain, 30, 0, 101, "Error", false),

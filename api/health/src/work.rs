@@ -143,7 +143,8 @@ impl Judge {
         {
             self.samples.pop_front();
         }
-        let (failed, total) = (self.recent().failed, self.recent().total());
+        let failed = self.recent().failed;
+        let total = self.recent().total();
         // Lower thresholds for staying than for entering keep a verdict from flapping.
         let reaches = |health, min, percent| match self.health >= health {
             true => failed >= 3 && failed * 200 >= total * percent,
@@ -196,7 +197,8 @@ mod tests {
             (&[(20, 5, 0, 100), (100, 5, 0, 0)], Failing),
             (&[(20, 5, 0, 100), (1, -3600, 100, 0), (7, 5, 100, 0)], Good),
         ] {
-            let (mut judge, mut now) = (Judge::default(), 10_000);
+            let mut judge = Judge::default();
+            let mut now = 10_000;
             for &(samples, seconds, succeeded, failed) in phases {
                 for _ in 0..samples {
                     now += seconds;

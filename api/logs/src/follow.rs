@@ -103,7 +103,8 @@ mod tests {
             |node: &str, second| Line { id: stamp(at(second)) + "/" + node, node: node.into(), ..Line::default() };
         let all: Vec<_> = (0..=200).flat_map(|second| [line("far", second), line("near", second)]).collect();
         for (reason, away) in [(Unreachable, 30..190), (Unreachable, 20..22), (Failed, 30..31), (Busy, 30..150)] {
-            let (mut follower, mut printed) = (Follower::new(at(20), Some(at(0)), &[], false), Vec::new());
+            let mut follower = Follower::new(at(20), Some(at(0)), &[], false);
+            let mut printed = Vec::new();
             for now in 20..=200 {
                 // It fails once more, in the search that should catch up.
                 let is_away = away.contains(&now) || now == away.end + 1;

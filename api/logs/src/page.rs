@@ -203,7 +203,8 @@ mod tests {
 
     /// Pages through the logs of nodes, each a list of IDs with the size of their text.
     fn pages(nodes: &[&[(&str, usize)]], limit: usize) -> Vec<String> {
-        let (mut pages, mut before) = (Vec::new(), "~".to_owned());
+        let mut pages = Vec::new();
+        let mut before = "~".to_owned();
         loop {
             let mut merged = Newest::new(limit);
             for lines in nodes {
@@ -248,7 +249,8 @@ mod tests {
             Line { id: at(second) + "/u", time: at(second), namespace, pod, container, ..Line::default() }
         };
         let [namespace, pod, container] = ["shop", "web", "c"].map(|name| Some(name.to_owned()));
-        let (since, before) = (Some(at(10)), Some(at(20)));
+        let since = Some(at(10));
+        let before = Some(at(20));
         let query = Query { namespace, pod, container, since, before, limit: 2, ..Query::default() };
         let large = |bytes| Line { text: "x".repeat(bytes), ..line(11) };
         let older = line(10).id;

@@ -97,7 +97,10 @@ impl Query {
     /// Reads and validates the decoded parameters of a request.
     pub fn parse<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>, now: Time) -> Result<Self, QueryError> {
         let mut query = Self { limit: LINES_DEFAULT, ..Self::default() };
-        let (mut until, mut token, mut around, mut context) = (None, None, None, None);
+        let mut until = None;
+        let mut token = None;
+        let mut around = None;
+        let mut context = None;
         for (key, value) in pairs.filter(|(_, value)| !value.is_empty()) {
             let text = Some(value.to_owned());
             let time = || parse_time(value, now).map(|time| Some(stamp(time))).map_err(|why| invalid(key, why));

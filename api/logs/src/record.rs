@@ -28,7 +28,9 @@ impl<'a> Part<'a> {
     /// Parses a line without its line break.
     pub fn parse(line: &'a [u8]) -> Option<Self> {
         let mut fields = line.splitn(4, |byte| *byte == b' ');
-        let (stamp, stream, tag) = (fields.next()?, fields.next()?, fields.next()?);
+        let stamp = fields.next()?;
+        let stream = fields.next()?;
+        let tag = fields.next()?;
         let stream = ["stdout", "stderr"].into_iter().find(|known| known.as_bytes() == stream)?;
         let text = fields.next().unwrap_or_default();
         matches!(tag, b"F" | b"P").then_some(Self { stamp, stream, full: tag == b"F", text })
@@ -59,7 +61,8 @@ pub struct Record<'a> {
 
 /// Parses the complete lines in a piece of a log file. Skips malformed ones, which a power cut can leave.
 pub fn records(bytes: &[u8]) -> Vec<Record<'_>> {
-    let (mut records, mut end) = (Vec::<Record<'_>>::new(), 0);
+    let mut records = Vec::<Record<'_>>::new();
+    let mut end = 0;
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {
         let offset = end;
         end += line.len();

@@ -185,7 +185,8 @@ fn changes_in_other_versions(
     subresource: &str,
     conversions: &Conversions,
 ) -> Result<BTreeMap<String, Change>, ApiError> {
-    let (own, mut changes) = (kind.api_version(), BTreeMap::new());
+    let own = kind.api_version();
+    let mut changes = BTreeMap::new();
     entries.retain(|entry| entry.api_version == own || kind.in_version(&entry.api_version).is_some());
     for Entry { api_version, .. } in entries.iter().filter(|entry| entry.api_version != own) {
         let Some(other) = kind.in_version(api_version).filter(|_| !changes.contains_key(api_version)) else { continue };

@@ -27,12 +27,14 @@ pub(super) fn prune<'a>(
         by_version.entry(version).or_default().unite(fields.clone());
     }
     let shape = Shape::of(applied.schema());
-    let (whole, last) = (conversions.convert(&merged, kind, &applied)?, walk::with_parents(last.1, shape));
+    let whole = conversions.convert(&merged, kind, &applied)?;
+    let last = walk::with_parents(last.1, shape);
     let convert_part = |part: Tree, from: &Kind, to: &Kind| match from == to {
         true => Ok(part),
         false => conversions.convert(&convertible(part, &merged), from, to),
     };
-    let (mut pruned, mut pruned_as) = (walk::without(&whole, &last, shape), applied.clone());
+    let mut pruned = walk::without(&whole, &last, shape);
+    let mut pruned_as = applied.clone();
     for (version, fields) in by_version {
         let Some(version) = kind.in_version(version) else { continue };
         let [whole, part] = [conversions.convert(&merged, kind, &version), convert_part(pruned, &pruned_as, &version)];

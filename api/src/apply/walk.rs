@@ -295,7 +295,8 @@ pub(super) struct Difference {
 
 /// Adds to `found` where `new` differs from `old`.
 pub(super) fn compare(old: Option<&Tree>, new: Option<&Tree>, shape: Shape<'_>, found: &mut Difference) {
-    let (old_parts, new_parts) = (parts(old, shape), parts(new, shape));
+    let old_parts = parts(old, shape);
+    let new_parts = parts(new, shape);
     if old_parts.is_empty() && new_parts.is_empty() {
         match (old, new) {
             (None, Some(_)) => found.added.is_member = true,
@@ -304,10 +305,12 @@ pub(super) fn compare(old: Option<&Tree>, new: Option<&Tree>, shape: Shape<'_>, 
         }
         return;
     }
-    let (olds, news) = (Lookup::new(&old_parts), Lookup::new(&new_parts));
+    let olds = Lookup::new(&old_parts);
+    let news = Lookup::new(&new_parts);
     let gone = old_parts.iter().filter(|(step, _)| news.get(step).is_none());
     for (step, _) in new_parts.iter().chain(gone) {
-        let (old, new) = (olds.get(step), news.get(step));
+        let old = olds.get(step);
+        let new = news.get(step);
         if old == new {
             continue;
         }
@@ -326,7 +329,8 @@ pub(super) fn compare(old: Option<&Tree>, new: Option<&Tree>, shape: Shape<'_>, 
 /// The live value with what is applied put over it. Entries of lists stand in the order in which they are applied, those
 /// of others where they were.
 pub(super) fn merge(live: Option<&Tree>, applied: &Tree, shape: Shape<'_>) -> Tree {
-    let (live_parts, applied_parts) = (parts(live, shape), parts(Some(applied), shape));
+    let live_parts = parts(live, shape);
+    let applied_parts = parts(Some(applied), shape);
     let Some(live) = live.filter(|_| !(live_parts.is_empty() && applied_parts.is_empty())) else {
         return applied.clone();
     };
@@ -348,11 +352,13 @@ pub(super) fn merge(live: Option<&Tree>, applied: &Tree, shape: Shape<'_>) -> Tr
 
 /// Puts the entries of two lists in order: what both have as it is applied, what only one has after what it follows there.
 fn merge_lists(live: &[(String, &Tree)], applied: &[(String, &Tree)], shape: Shape<'_>) -> Vec<Tree> {
-    let (lives, applieds) = (Lookup::new(live), Lookup::new(applied));
+    let lives = Lookup::new(live);
+    let applieds = Lookup::new(applied);
     let merged = |(step, value): &(String, &Tree)| merge(lives.get(step), value, shape.at(step).0);
     let mut shared = applied.iter().map(|(step, _)| step).filter(|step| lives.get(step).is_some()).peekable();
     let mut out = Vec::with_capacity(live.len().max(applied.len()));
-    let (mut old, mut new) = (live.iter().peekable(), applied.iter().peekable());
+    let mut old = live.iter().peekable();
+    let mut new = applied.iter().peekable();
     let mut done = BTreeSet::new();
     loop {
         match (old.peek().copied(), new.peek().copied()) {

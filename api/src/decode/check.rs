@@ -205,7 +205,8 @@ fn go_value(found: &str, of: &str) -> String {
 /// `v1.PodSpec`
 fn go_name(name: &str) -> String {
     let mut parts = name.rsplit('.');
-    let (short, version) = (parts.next().unwrap_or(""), parts.next().unwrap_or(""));
+    let short = parts.next().unwrap_or("");
+    let version = parts.next().unwrap_or("");
     format!("{version}.{short}")
 }
 

@@ -111,7 +111,8 @@ mod tests {
 
     #[test]
     fn expensive_yaml_is_refused_before_it_is_parsed() {
-        let (open, deep) = ("[".repeat(1000), "nested more than 128 levels deep");
+        let open = "[".repeat(1000);
+        let deep = "nested more than 128 levels deep";
         for (body, expected) in [
             ("[".repeat(3 << 20), Some(deep)),
             (format!("a: b\nc: {}", "{\"]}\": ".repeat(1000)), Some("line 2: the document is nested")),

@@ -180,7 +180,9 @@ impl<'t> Reader<'t> {
     /// What follows `[?(`, with the brackets that close it.
     fn filter(&mut self) -> Result<Step, Fault> {
         let text = self.rest;
-        let (mut quote, mut closed, mut before) = (None, false, ' ');
+        let mut quote = None;
+        let mut closed = false;
+        let mut before = ' ';
         loop {
             let Some(next) = self.next().filter(|next| *next != '\n') else {
                 return Err(fault!("unterminated filter: a `)]` is missing"));

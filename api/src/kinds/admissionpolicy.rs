@@ -146,7 +146,8 @@ fn validate_policy(tree: &Tree, faults: &mut Faults) {
     validate_conditions(&spec.field("matchConditions"), meta::list(tree, "spec.matchConditions"), faults);
     let path = spec.field("variables");
     for (i, variable) in meta::list(tree, "spec.variables").iter().enumerate() {
-        let (path, name) = (path.index(i), meta::text(variable, "name"));
+        let path = path.index(i);
+        let name = meta::text(variable, "name");
         if name.trim().is_empty() {
             faults.push(Fault::required(path.field("name"), "name is not specified"));
         } else if !is_identifier(name) {
@@ -169,7 +170,8 @@ fn require(path: &Path<'_>, tree: &Tree, field: &str, why: &str, faults: &mut Fa
 }
 
 fn validate_param_kind(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
-    let (version_path, api_version) = (path.field("apiVersion"), meta::text(tree, "apiVersion"));
+    let version_path = path.field("apiVersion");
+    let api_version = meta::text(tree, "apiVersion");
     match api_version.split('/').collect::<Vec<_>>()[..] {
         [""] => faults.push(Fault::required(version_path, "")),
         [version] => validate::push_all(&version_path, version, validate::dns1035_label(version), faults),
@@ -188,7 +190,8 @@ fn validate_param_kind(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
             faults.push(Fault::invalid(version_path, api_version, words));
         }
     }
-    let (path, kind) = (path.field("kind"), meta::text(tree, "kind"));
+    let path = path.field("kind");
+    let kind = meta::text(tree, "kind");
     let whys = validate::dns1035_label(&kind.to_ascii_lowercase());
     if kind.is_empty() {
         faults.push(Fault::required(path, ""));
@@ -207,7 +210,8 @@ pub(super) fn validate_match(path: &Path<'_>, tree: &Tree, faults: &mut Faults) 
     for field in ["resourceRules", "excludeResourceRules"] {
         let path = path.field(field);
         for (i, rule) in meta::list(tree, field).iter().enumerate() {
-            let (path, mut seen) = (path.index(i), BTreeSet::new());
+            let path = path.index(i);
+            let mut seen = BTreeSet::new();
             let names = path.field("resourceNames");
             for (i, name) in meta::strings(rule, "resourceNames").enumerate() {
                 let path = names.index(i);
@@ -234,7 +238,8 @@ pub(super) fn validate_operations(path: &Path<'_>, tree: &Tree, at: &str, faults
 
 fn validate_judgement(tree: &Tree, faults: &mut Faults) {
     let spec = Path::root("spec");
-    let (validations, annotations) = (meta::list(tree, "spec.validations"), meta::list(tree, "spec.auditAnnotations"));
+    let validations = meta::list(tree, "spec.validations");
+    let annotations = meta::list(tree, "spec.auditAnnotations");
     if validations.is_empty() && annotations.is_empty() {
         for field in ["validations", "auditAnnotations"] {
             let words = "validations or auditAnnotations must contain at least one item";
@@ -245,14 +250,16 @@ fn validate_judgement(tree: &Tree, faults: &mut Faults) {
     for (i, validation) in validations.iter().enumerate() {
         validate_validation(&path.index(i), validation, faults);
     }
-    let (path, mut keys) = (spec.field("auditAnnotations"), BTreeSet::new());
+    let path = spec.field("auditAnnotations");
+    let mut keys = BTreeSet::new();
     if annotations.len() > ANNOTATIONS_MAX {
         let words = format!("must not have more than {ANNOTATIONS_MAX} auditAnnotations");
         faults.push(Fault::invalid(path, annotations.to_vec(), words));
     }
     for (i, annotation) in annotations.iter().enumerate() {
         let path = path.index(i);
-        let (key_path, key) = (path.field("key"), meta::text(annotation, "key"));
+        let key_path = path.field("key");
+        let key = meta::text(annotation, "key");
         let name = format!("{}/{key}", meta::name(tree));
         validate::push_all(&key_path, name.as_str(), validate::qualified_name(&name), faults);
         require(&path, annotation, "valueExpression", "valueExpression is not specified", faults);
@@ -281,13 +288,15 @@ fn validate_validation(path: &Path<'_>, validation: &Tree, faults: &mut Faults) 
 
 fn validate_mutations(tree: &Tree, faults: &mut Faults) {
     const FORMS: [(&str, &str); 2] = [("ApplyConfiguration", "applyConfiguration"), ("JSONPatch", "jsonPatch")];
-    let (spec, mutations) = (Path::root("spec"), meta::list(tree, "spec.mutations"));
+    let spec = Path::root("spec");
+    let mutations = meta::list(tree, "spec.mutations");
     let path = spec.field("mutations");
     if mutations.is_empty() {
         faults.push(Fault::required(path, "mutations must contain at least one item"));
     }
     for (i, mutation) in mutations.iter().enumerate() {
-        let (path, ty) = (path.index(i), meta::text(mutation, "patchType"));
+        let path = path.index(i);
+        let ty = meta::text(mutation, "patchType");
         if ty.is_empty() {
             faults.push(Fault::required(path.field("patchType"), ""));
             continue;
@@ -309,6 +318,7 @@ fn validate_mutations(tree: &Tree, faults: &mut Faults) {
             }
         }
     }
-    let (path, again) = (spec.field("reinvocationPolicy"), meta::text(tree, "spec.reinvocationPolicy"));
+    let path = spec.field("reinvocationPolicy");
+    let again = meta::text(tree, "spec.reinvocationPolicy");
     validate::required_one_of(&path, again, &["IfNeeded", "Never"], faults);
 }

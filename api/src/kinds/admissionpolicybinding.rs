@@ -54,7 +54,8 @@ const fn of_both() -> Rules {
 }
 
 fn params(tree: &Tree) -> String {
-    let (namespace, name) = (meta::text(tree, "spec.paramRef.namespace"), meta::text(tree, "spec.paramRef.name"));
+    let namespace = meta::text(tree, "spec.paramRef.namespace");
+    let name = meta::text(tree, "spec.paramRef.name");
     match (namespace, name) {
         (_, "") => match meta::at(tree, "spec.paramRef.selector").map(LabelSelector::from_tree) {
             Some(Ok(selector)) => selector.to_string(),
@@ -68,7 +69,8 @@ fn params(tree: &Tree) -> String {
 
 fn validate_binding(tree: &Tree, faults: &mut Faults) {
     let spec = Path::root("spec");
-    let (path, policy) = (spec.field("policyName"), meta::text(tree, "spec.policyName"));
+    let path = spec.field("policyName");
+    let policy = meta::text(tree, "spec.policyName");
     validate::required_name(&path, policy, validate::dns1123_subdomain, faults);
     if let Some(params) = meta::at(tree, "spec.paramRef") {
         validate_params(&spec.field("paramRef"), params, faults);
@@ -80,7 +82,8 @@ fn validate_binding(tree: &Tree, faults: &mut Faults) {
 
 fn validate_params(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
     const WORDS: &str = "name and selector are mutually exclusive";
-    let (name, wanted) = (meta::text(tree, "name"), meta::at(tree, "selector"));
+    let name = meta::text(tree, "name");
+    let wanted = meta::at(tree, "selector");
     if !name.is_empty() {
         validate::push_all(&path.field("name"), name, common::path_segment(name), faults);
     }
@@ -92,12 +95,14 @@ fn validate_params(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
         ("", _) | (_, None) => {}
         _ => faults.extend(["name", "selector"].map(|field| Fault::forbidden(path.field(field), WORDS))),
     }
-    let (path, action) = (path.field("parameterNotFoundAction"), meta::text(tree, "parameterNotFoundAction"));
+    let path = path.field("parameterNotFoundAction");
+    let action = meta::text(tree, "parameterNotFoundAction");
     validate::required_one_of(&path, action, &["Deny", "Allow"], faults);
 }
 
 fn validate_actions(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
-    let (actions, mut seen) = (meta::list(tree, "spec.validationActions"), BTreeSet::new());
+    let actions = meta::list(tree, "spec.validationActions");
+    let mut seen = BTreeSet::new();
     for (i, action) in actions.iter().filter_map(Tree::as_str).enumerate() {
         validate::one_of(&path.index(i), action, &ACTIONS, faults);
         if !seen.insert(action) {

@@ -76,8 +76,10 @@ fn shown(tree: &Tree) -> String {
 
 fn validate_spec(tree: &Tree, faults: &mut Faults) {
     let path = Path::root("spec");
-    let (group, version) = (meta::text(tree, "spec.group"), meta::text(tree, "spec.version"));
-    let (name, wanted) = (meta::name(tree), format!("{version}.{group}"));
+    let group = meta::text(tree, "spec.group");
+    let version = meta::text(tree, "spec.version");
+    let name = meta::name(tree);
+    let wanted = format!("{version}.{group}");
     if name != wanted {
         let words = format!("must be `spec.version+\".\"+spec.group`: {}", crate::field::quote(&wanted));
         faults.push(Fault::invalid("metadata.name", name, words));

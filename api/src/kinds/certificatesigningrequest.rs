@@ -116,7 +116,8 @@ fn keep_all_but_conditions(new: &mut Tree, old: &Tree) {
 
 fn validate_spec(tree: &Tree, faults: &mut Faults) {
     let path = Path::root("spec");
-    let (at, usages) = (path.field("usages"), meta::list(tree, "spec.usages"));
+    let at = path.field("usages");
+    let usages = meta::list(tree, "spec.usages");
     if usages.is_empty() {
         faults.push(Fault::required(at, ""));
     }
@@ -216,7 +217,8 @@ fn conditions(new: &Tree, faults: &mut Faults) {
     let all = meta::list(new, "status.conditions");
     let mut seen = BTreeSet::new();
     for (i, condition) in all.iter().enumerate() {
-        let (path, ty) = (CONDITIONS.index(i), meta::text(condition, "type"));
+        let path = CONDITIONS.index(i);
+        let ty = meta::text(condition, "type");
         if ty.is_empty() {
             faults.push(Fault::required(path.field("type"), ""));
         }

@@ -32,7 +32,8 @@ pub(super) static CLUSTER_TRUST_BUNDLE: Kind = Kind::BuiltIn(&Rules {
 });
 
 fn validate_bundle(tree: &Tree, faults: &mut Faults) {
-    let (name, signer_name) = (meta::name(tree), meta::text(tree, SIGNER));
+    let name = meta::name(tree);
+    let signer_name = meta::text(tree, SIGNER);
     let mut prefix = String::new();
     if !signer_name.is_empty() {
         signer(&Path::root(SIGNER), signer_name, faults);

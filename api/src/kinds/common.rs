@@ -101,7 +101,8 @@ pub(in crate::kinds) fn restore(new: &mut Tree, old: &Tree, field: &str) {
 pub(in crate::kinds) fn conditions(new: &Tree, _old: &Tree, faults: &mut Faults) {
     let list = Path::root("status.conditions");
     for (i, condition) in meta::list(new, "status.conditions").iter().enumerate() {
-        let (path, text) = (list.index(i), |field| meta::text(condition, field));
+        let path = list.index(i);
+        let text = |field| meta::text(condition, field);
         validate::required_name(&path.field("type"), text("type"), validate::qualified_name, faults);
         validate::required_one_of(&path.field("status"), text("status"), &["False", "True", "Unknown"], faults);
         validate::required(&path, condition, "lastTransitionTime", faults);

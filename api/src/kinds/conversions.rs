@@ -44,7 +44,8 @@ impl Conversions {
     }
 
     fn look_up(&self, tree: &Tree, to: &Kind) -> Result<Tree, ApiError> {
-        let (mut calls, api_version) = (self.calls(), to.api_version());
+        let mut calls = self.calls();
+        let api_version = to.api_version();
         let known = calls.done.iter().find(|(old, new)| meta::api_version(new) == api_version && old == tree);
         if let Some((_, converted)) = known {
             return Ok(converted.clone());

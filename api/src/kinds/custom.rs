@@ -610,7 +610,8 @@ fn read_version(version: TextVersion, deprecation: Option<String>) -> Version {
     let mut columns: Vec<CustomColumn> = version.additional_printer_columns.into_iter().map(read_column).collect();
     if columns.is_empty() {
         let Column { name, description, .. } = Column::age();
-        let (name, description) = (name.to_owned(), description.to_owned());
+        let name = name.to_owned();
+        let description = description.to_owned();
         let json_path = ".metadata.creationTimestamp".to_owned();
         columns.push(read_column(TextColumn {
             name,
@@ -642,7 +643,8 @@ fn read_column(column: TextColumn) -> CustomColumn {
 
 /// The sentence that warns of each deprecated version.
 fn replacements(spec: &TextSpec) -> Vec<Option<String>> {
-    let (group, kind) = (&spec.group, &spec.names.kind);
+    let group = &spec.group;
+    let kind = &spec.names.kind;
     let current = spec.versions.iter().filter(|version| version.served && !version.deprecated);
     let best = current.max_by_key(|version| priority(&version.name));
     let words = |version: &TextVersion| {
@@ -703,7 +705,8 @@ const fn of_all() -> Rules {
         has_generation: true,
         allow_unconditional_update: false,
         prepare_status: |new, old| {
-            let (status, entries) = (new.get("status").cloned(), meta::at(new, "metadata.managedFields").cloned());
+            let status = new.get("status").cloned();
+            let entries = meta::at(new, "metadata.managedFields").cloned();
             *new = old.clone();
             for (path, value) in [("status", status), ("metadata.managedFields", entries)] {
                 meta::set_or_remove(new, path, value);

@@ -107,10 +107,12 @@ pub fn accept_names(definition: &mut Tree, kinds: &Kinds, now: Time) {
     let read = |path: &str| -> Names {
         meta::at(definition, path).and_then(|names| serde_json::from_value(names.clone()).ok()).unwrap_or_default()
     };
-    let (wanted, before) = (read("spec.names"), read("status.acceptedNames"));
+    let wanted = read("spec.names");
+    let before = read("status.acceptedNames");
     let group = meta::text(definition, "spec.group").to_owned();
     let others = kinds.definitions(&group).filter(|other| other.resource() != meta::name(definition));
-    let (mut resources, mut types) = (Vec::new(), Vec::new());
+    let mut resources = Vec::new();
+    let mut types = Vec::new();
     for names in others.map(|other| other.names()) {
         resources.extend([&names.plural, &names.singular].into_iter().chain(&names.short_names).cloned());
         types.extend([names.kind.clone(), names.list_kind.clone()]);

@@ -99,7 +99,8 @@ fn strategy(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
         ("OnDelete", _) => {}
         ("RollingUpdate", None) => faults.push(Fault::required(rolling, "")),
         ("RollingUpdate", Some(update)) => {
-            let (unavailable, surge) = (rolling.field("maxUnavailable"), rolling.field("maxSurge"));
+            let unavailable = rolling.field("maxUnavailable");
+            let surge = rolling.field("maxSurge");
             let has_unavailable = workload::share(&unavailable, update.get("maxUnavailable"), faults) != 0;
             let has_surge = workload::share(&surge, update.get("maxSurge"), faults) != 0;
             if has_unavailable && has_surge {

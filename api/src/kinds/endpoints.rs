@@ -30,7 +30,8 @@ fn validate_subsets(tree: &Tree, faults: &mut Faults) {
     let path = Path::root("subsets");
     for (i, subset) in meta::list(tree, "subsets").iter().enumerate() {
         let path = path.index(i);
-        let (ready, waiting) = (meta::list(subset, "addresses"), meta::list(subset, "notReadyAddresses"));
+        let ready = meta::list(subset, "addresses");
+        let waiting = meta::list(subset, "notReadyAddresses");
         if ready.is_empty() && waiting.is_empty() {
             faults.push(Fault::required(path, "must specify `addresses` or `notReadyAddresses`"));
         }

@@ -170,7 +170,8 @@ fn validate_v1(new: &Tree, old: Option<&Tree>, faults: &mut Faults) {
 }
 
 fn validate_event(tree: &Tree, faults: &mut Faults) {
-    let (own, involved) = (meta::namespace(tree), meta::text(tree, "involvedObject.namespace"));
+    let own = meta::namespace(tree);
+    let involved = meta::text(tree, "involvedObject.namespace");
     let is_new = meta::time(tree, "eventTime").is_some();
     // Events about objects at cluster scope are kept in the namespace `default`.
     let right = match involved {

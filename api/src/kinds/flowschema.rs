@@ -96,7 +96,8 @@ fn rule(path: &Path<'_>, rule: &Tree, faults: &mut Faults) {
     for (i, one) in subjects.iter().enumerate() {
         subject(&at.index(i), one, faults);
     }
-    let (resources, others) = (meta::list(rule, "resourceRules"), meta::list(rule, "nonResourceRules"));
+    let resources = meta::list(rule, "resourceRules");
+    let others = meta::list(rule, "nonResourceRules");
     if resources.is_empty() && others.is_empty() {
         let words = "at least one of resourceRules and nonResourceRules has to be non-empty";
         faults.push(Fault::required(path, words));
@@ -132,7 +133,8 @@ fn verbs(path: &Path<'_>, rule: &Tree, faults: &mut Faults) {
 
 /// A list that must have entries; `*` stands alone.
 fn list(path: &Path<'_>, rule: &Tree, field: &str, none: &str, entries: &str, faults: &mut Faults) {
-    let (path, list) = (path.field(field), meta::list(rule, field));
+    let path = path.field(field);
+    let list = meta::list(rule, field);
     if list.is_empty() {
         faults.push(Fault::required(path, none));
     } else if list.len() > 1 && list.iter().any(|entry| entry == "*") {

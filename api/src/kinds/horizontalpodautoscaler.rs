@@ -114,7 +114,8 @@ const SOURCES: [(&str, &str); 5] = [
 ];
 
 fn metrics_cell(tree: &Tree) -> String {
-    let (metrics, current) = (meta::list(tree, "spec.metrics"), meta::list(tree, "status.currentMetrics"));
+    let metrics = meta::list(tree, "spec.metrics");
+    let current = meta::list(tree, "status.currentMetrics");
     if metrics.is_empty() {
         return "<none>".to_owned();
     }
@@ -135,7 +136,8 @@ fn metric_cell(metric: &Tree, current: Option<&Tree>) -> String {
         Tree::String(text) => Some(text.clone()),
         number => Some(number.to_string()),
     };
-    let (target, now) = (source.get("target"), current.and_then(|current| current.get(field)?.get("current")));
+    let target = source.get("target");
+    let now = current.and_then(|current| current.get(field)?.get("current"));
     let pair = |field: &str, unit: &str| {
         let target = shown(target, field).map_or_else(|| "<auto>".to_owned(), |target| format!("{target}{unit}"));
         let now = shown(now, field).map_or_else(|| "<unknown>".to_owned(), |now| format!("{now}{unit}"));
@@ -159,7 +161,8 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     if let Some(min) = min.filter(|min| *min < 0) {
         faults.push(Fault::invalid(path.field("minReplicas"), min, "must be greater than or equal to 0"));
     }
-    let (max, at) = (meta::int(tree, "spec.maxReplicas").unwrap_or(0), path.field("maxReplicas"));
+    let max = meta::int(tree, "spec.maxReplicas").unwrap_or(0);
+    let at = path.field("maxReplicas");
     match max {
         0 => faults.push(Fault::required(at, "must be set and greater than 0")),
         max if max < 0 => faults.push(Fault::invalid(at, max, "must be greater than or equal to 1")),
@@ -254,7 +257,9 @@ fn validate_source(path: &Path<'_>, kind: &str, source: &Tree, faults: &mut Faul
     let target = source.get("target").unwrap_or(&Tree::Null);
     validate_target(&path, target, faults);
     let has = |field: &str| meta::at(target, field).is_some();
-    let (value, average, percent) = (has("value"), has("averageValue"), has("averageUtilization"));
+    let value = has("value");
+    let average = has("averageValue");
+    let percent = has("averageUtilization");
     match kind {
         "resource" | "containerResource" if !average && !percent => {
             let words = "must set either a target raw value or a target utilization";
@@ -316,12 +321,14 @@ fn validate_rules(path: &Path<'_>, rules: &Tree, faults: &mut Faults) {
     }
     let supported = &["Disabled", "Max", "Min"];
     validate::one_of(&path.field("selectPolicy"), meta::text(rules, "selectPolicy"), supported, faults);
-    let (at, policies) = (path.field("policies"), meta::list(rules, "policies"));
+    let at = path.field("policies");
+    let policies = meta::list(rules, "policies");
     if policies.is_empty() {
         faults.push(Fault::required(at, "must specify at least one Policy"));
     }
     for (i, policy) in policies.iter().enumerate() {
-        let (path, ty) = (at.index(i), meta::text(policy, "type"));
+        let path = at.index(i);
+        let ty = meta::text(policy, "type");
         if !matches!(ty, "Pods" | "Percent") {
             faults.push(Fault::not_supported(path.field("type"), ty, &["Percent", "Pods"]));
         }

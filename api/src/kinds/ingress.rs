@@ -151,7 +151,9 @@ fn paths(path: &Path<'_>, paths: &[Tree], faults: &mut Faults) {
     }
     for (i, one) in paths.iter().enumerate() {
         let path = path.index(i);
-        let (ty, text, at) = (meta::text(one, "pathType"), meta::text(one, "path"), path.field("path"));
+        let ty = meta::text(one, "pathType");
+        let text = meta::text(one, "path");
+        let at = path.field("path");
         if ty.is_empty() {
             faults.push(Fault::required(path.field("pathType"), "pathType must be specified"));
             continue;

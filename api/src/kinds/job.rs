@@ -129,7 +129,8 @@ fn make_selector(tree: &mut Tree) {
     if meta::truth(tree, "spec.manualSelector") {
         return;
     }
-    let (name, uid) = (meta::name(tree).to_owned(), meta::uid(tree).to_owned());
+    let name = meta::name(tree).to_owned();
+    let uid = meta::uid(tree).to_owned();
     let Some(spec) = tree.get_mut("spec").filter(|spec| spec.is_object()) else { return };
     let template = meta::map_of(spec).entry("template").or_insert(Tree::Null);
     for (labels, value) in [(NAME_LABELS, &name), (UID_LABELS, &uid)] {
@@ -190,7 +191,8 @@ pub(super) fn spec(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
     for field in NUMBERS {
         validate::not_negative(&path.field(field), meta::int(spec, field), faults);
     }
-    let (per_index, failed_max) = (meta::int(spec, "backoffLimitPerIndex"), meta::int(spec, "maxFailedIndexes"));
+    let per_index = meta::int(spec, "backoffLimitPerIndex");
+    let failed_max = meta::int(spec, "maxFailedIndexes");
     if failed_max.is_some() && per_index.is_none() {
         faults.push(Fault::required(path.field("backoffLimitPerIndex"), "when maxFailedIndexes is specified"));
     }
@@ -287,7 +289,8 @@ fn failure_policy(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
             }
             other => validate::one_of(&action, other, ACTIONS, faults),
         }
-        let (codes, conditions) = (meta::at(rule, "onExitCodes"), meta::list(rule, "onPodConditions"));
+        let codes = meta::at(rule, "onExitCodes");
+        let conditions = meta::list(rule, "onPodConditions");
         if let Some(codes) = codes {
             exit_codes(&path.field("onExitCodes"), codes, &names, faults);
         }
@@ -356,7 +359,8 @@ fn success_policy(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
         return;
     }
     let completions = meta::int(spec, "completions").unwrap_or(0);
-    let (path, rules) = (path.field("rules"), meta::list(policy, "rules"));
+    let path = path.field("rules");
+    let rules = meta::list(policy, "rules");
     if rules.is_empty() {
         let words = "at least one rules must be specified when the successPolicy is specified";
         faults.push(Fault::required(path, words));
@@ -370,7 +374,8 @@ fn success_policy(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
 }
 
 fn success_rule(path: &Path<'_>, rule: &Tree, completions: i64, faults: &mut Faults) {
-    let (count, indexes) = (meta::int(rule, "succeededCount"), meta::at(rule, "succeededIndexes"));
+    let count = meta::int(rule, "succeededCount");
+    let indexes = meta::at(rule, "succeededIndexes");
     if count.is_none() && indexes.is_none() {
         let words = "at least one of succeededCount or succeededIndexes must be specified";
         faults.push(Fault::required(path, words));
@@ -403,7 +408,8 @@ fn success_rule(path: &Path<'_>, rule: &Tree, completions: i64, faults: &mut Fau
 
 /// How many indexes a text like `1,3-5` names, each below `completions` and above the one before.
 fn count_indexes(text: &str, completions: i64) -> Result<i64, String> {
-    let (mut total, mut last) = (0, -1);
+    let mut total = 0;
+    let mut last = -1;
     for part in text.split(',').filter(|_| !text.is_empty()) {
         let number = |text: &str| {
             let number = text.parse::<i64>().ok().filter(|number| *number >= 0);
@@ -427,7 +433,8 @@ fn count_indexes(text: &str, completions: i64) -> Result<i64, String> {
 fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     let path = Path::root("spec");
     let at = |tree, field: &str| meta::at(tree, &format!("spec.{field}"));
-    let (completions, parallelism) = (at(new, "completions"), at(new, "parallelism"));
+    let completions = at(new, "completions");
+    let parallelism = at(new, "parallelism");
     if meta::text(new, "spec.completionMode") != "Indexed" {
         validate::immutable(&path.field("completions"), completions, at(old, "completions"), faults);
     } else if completions != at(old, "completions") && completions != parallelism {

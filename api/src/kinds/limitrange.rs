@@ -20,7 +20,8 @@ pub(super) static LIMIT_RANGE: Kind = Kind::BuiltIn(&Rules {
         let path = Path::root("spec.limits");
         let mut seen = BTreeSet::new();
         for (i, item) in meta::list(tree, "spec.limits").iter().enumerate() {
-            let (path, ty) = (path.index(i), meta::text(item, "type"));
+            let path = path.index(i);
+            let ty = meta::text(item, "type");
             let words = validate::qualified_name(ty);
             let is_named = words.is_empty();
             validate::push_all(&path.field("type"), ty, words, faults);

@@ -64,7 +64,8 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
             }
         }
     }
-    let (path, types) = (path.field("policyTypes"), meta::list(tree, "spec.policyTypes"));
+    let path = path.field("policyTypes");
+    let types = meta::list(tree, "spec.policyTypes");
     if types.len() > 2 {
         faults.push(Fault::invalid(path, json!(types), "may not specify more than two policyTypes"));
         return;
@@ -76,7 +77,8 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
 
 fn port(path: &Path<'_>, port: &Tree, faults: &mut Faults) {
     validate::one_of(&path.field("protocol"), meta::text(port, "protocol"), PROTOCOLS, faults);
-    let (end, end_path) = (meta::int(port, "endPort"), path.field("endPort"));
+    let end = meta::int(port, "endPort");
+    let end_path = path.field("endPort");
     let path = path.field("port");
     match (port.get("port"), end) {
         (Some(Tree::String(name)), _) => {

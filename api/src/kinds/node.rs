@@ -98,7 +98,9 @@ fn validate_spec(tree: &Tree, faults: &mut Faults) {
     let mut seen = BTreeSet::new();
     for (i, taint) in meta::list(tree, "spec.taints").iter().enumerate() {
         let path = path.index(i);
-        let (key, value, effect) = (meta::text(taint, "key"), meta::text(taint, "value"), meta::text(taint, "effect"));
+        let key = meta::text(taint, "key");
+        let value = meta::text(taint, "value");
+        let effect = meta::text(taint, "effect");
         validate::push_all(&path.field("key"), key, validate::qualified_name(key), faults);
         validate::push_all(&path.field("value"), value, validate::label_value(value), faults);
         match effect {

@@ -181,7 +181,8 @@ fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
         let words = "spec.persistentvolumesource is immutable after creation";
         faults.push(Fault::forbidden(path.field("persistentvolumesource"), words));
     }
-    let (mode, was) = (field(new, "volumeMode"), field(old, "volumeMode"));
+    let mode = field(new, "volumeMode");
+    let was = field(old, "volumeMode");
     validate::immutable(&path.field("volumeMode"), mode.as_ref(), was.as_ref(), faults);
     let was = field(old, "nodeAffinity");
     if was.is_some() {

@@ -128,7 +128,8 @@ fn prepare_update(new: &mut Tree, old: &Tree) {
 /// must not let itself into those of a namespace.
 fn prepare_status(new: &mut Tree, old: &Tree) {
     common::status_only(new, old);
-    let (now, before) = (meta::annotation(new, KEYVALUE), meta::annotation(old, KEYVALUE));
+    let now = meta::annotation(new, KEYVALUE);
+    let before = meta::annotation(old, KEYVALUE);
     if now != before {
         meta::copy(new, old, "metadata.annotations");
     }

@@ -79,7 +79,8 @@ pub(super) fn validate_wish(path: &Path<'_>, wish: &Tree, annotations: &str, fau
 }
 
 fn validate_spec(tree: &Tree, faults: &mut Faults) {
-    let (path, spec) = (Path::root("spec"), meta::at(tree, "spec").unwrap_or(&Tree::Null));
+    let path = Path::root("spec");
+    let spec = meta::at(tree, "spec").unwrap_or(&Tree::Null);
     validate_wish(&path, spec, "unverifiedUserAnnotations", faults);
     for (name, uid) in [("podName", "podUID"), ("serviceAccountName", "serviceAccountUID"), ("nodeName", "nodeUID")] {
         validate::required_name(&path.field(name), meta::text(spec, name), validate::dns1123_subdomain, faults);

@@ -39,7 +39,8 @@ pub(super) static PRIORITY_CLASS: Kind = Kind::BuiltIn(&Rules {
     prepare_create: |tree| meta::set_generation(tree, 1),
     prepare_update: |new, old| meta::set_generation(new, meta::generation(old)),
     validate: |tree, faults| {
-        let (name, value) = (meta::name(tree), meta::int(tree, "value").unwrap_or(0));
+        let name = meta::name(tree);
+        let value = meta::int(tree, "value").unwrap_or(0);
         if name.starts_with(SYSTEM_PREFIX) {
             let system = SYSTEM_CLASSES.iter().find(|(system, ..)| *system == name);
             let why = match system {

@@ -116,7 +116,8 @@ fn respond(path: &Path<'_>, response: &Tree, faults: &mut Faults) {
                     faults.push(Fault::invalid(at.field(field), number(field), "must be positive"));
                 }
             }
-            let (queues, hand) = (number("queues"), number("handSize"));
+            let queues = number("queues");
+            let hand = number("handSize");
             if queues > QUEUES_MAX {
                 let words = format!("must not be greater than {QUEUES_MAX}");
                 faults.push(Fault::invalid(at.field("queues"), queues, words));

@@ -112,7 +112,8 @@ fn rules(tree: &Tree, namespaced: bool, faults: &mut Faults) {
             faults.push(Fault::required(path.field("verbs"), "verbs must contain at least one value"));
         }
         if let [_, ..] = meta::list(rule, "nonResourceURLs") {
-            let (path, urls) = (path.field("nonResourceURLs"), rule["nonResourceURLs"].clone());
+            let path = path.field("nonResourceURLs");
+            let urls = rule["nonResourceURLs"].clone();
             if namespaced {
                 let words = "namespaced rules cannot apply to non-resource URLs";
                 faults.push(Fault::invalid(path, urls.clone(), words));
@@ -147,8 +148,9 @@ fn aggregation(tree: &Tree, faults: &mut Faults) {
 
 fn binding(tree: &Tree, roles: &[&str], faults: &mut Faults) {
     let path = Path::root("roleRef");
-    let (group, kind, name) =
-        (meta::text(tree, "roleRef.apiGroup"), meta::text(tree, "roleRef.kind"), meta::text(tree, "roleRef.name"));
+    let group = meta::text(tree, "roleRef.apiGroup");
+    let kind = meta::text(tree, "roleRef.kind");
+    let name = meta::text(tree, "roleRef.name");
     if group != GROUP {
         faults.push(Fault::not_supported(path.field("apiGroup"), group, &[GROUP]));
     }
@@ -163,7 +165,8 @@ fn binding(tree: &Tree, roles: &[&str], faults: &mut Faults) {
 }
 
 fn subject(path: &Path<'_>, subject: &Tree, needs_namespace: bool, faults: &mut Faults) {
-    let (name, group) = (meta::text(subject, "name"), meta::text(subject, "apiGroup"));
+    let name = meta::text(subject, "name");
+    let group = meta::text(subject, "apiGroup");
     if name.is_empty() {
         faults.push(Fault::required(path.field("name"), ""));
     }

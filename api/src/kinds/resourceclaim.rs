@@ -45,7 +45,8 @@ fn default_count(request: &mut Tree) {
 pub(super) fn requests(at: &Path<'_>, tree: &Tree, path: &str, faults: &mut Faults) {
     let mut names = BTreeSet::new();
     for (i, request) in meta::list(tree, path).iter().enumerate() {
-        let (at, name) = (at.index(i), meta::text(request, "name"));
+        let at = at.index(i);
+        let name = meta::text(request, "name");
         validate::push_all(&at.field("name"), name, validate::dns1123_label(name), faults);
         if !names.insert(name) {
             faults.push(Fault::duplicate(at.field("name"), name));

@@ -69,7 +69,8 @@ pub(super) static RESOURCE_QUOTA: Kind = Kind::BuiltIn(&Rules {
         Column::age(),
     ],
     cells: |tree, now| {
-        let (mut requests, mut limits) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut limits = Vec::new();
         for (name, hard) in meta::texts(tree, "status.hard") {
             let used = meta::map(tree, "status.used").and_then(|used| used.get(name)?.as_str()).unwrap_or("0");
             let line = format!("{name}: {used}/{hard}");
@@ -125,7 +126,8 @@ fn scopes(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
     let names: BTreeSet<&str> = terms.iter().map(|term| meta::text(term, "scopeName")).collect();
     each_scope(&path, &names, selector, tree, faults);
     for term in terms {
-        let (scope, operator) = (meta::text(term, "scopeName"), meta::text(term, "operator"));
+        let scope = meta::text(term, "scopeName");
+        let operator = meta::text(term, "operator");
         let has_values = !meta::list(term, "values").is_empty();
         if !matches!(scope, "PriorityClass" | "VolumeAttributesClass") && operator != "Exists" {
             let words = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, \
@@ -150,7 +152,8 @@ fn scopes(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
 
 /// Finds what is wrong with the scopes together. Each fault shows all of them, so one of a sort is enough.
 fn each_scope(path: &Path<'_>, names: &BTreeSet<&str>, shown: &Tree, tree: &Tree, faults: &mut Faults) {
-    let (mut is_unknown, mut is_unfit) = (false, false);
+    let mut is_unknown = false;
+    let mut is_unfit = false;
     for scope in names {
         let allowed: &[&str] = match *scope {
             "BestEffort" => &["pods"],

@@ -31,9 +31,11 @@ pub(super) static RESOURCE_SLICE: Kind = Kind::BuiltIn(&Rules {
             let words = format!("exactly one of {} is required", PLACES.map(|place| format!("`{place}`")).join(", "));
             faults.push(Fault::required(path, words));
         }
-        let (path, mut names) = (path.field("devices"), BTreeSet::new());
+        let path = path.field("devices");
+        let mut names = BTreeSet::new();
         for (i, device) in meta::list(tree, "spec.devices").iter().enumerate() {
-            let (entry, name) = (path.index(i), meta::text(device, "name"));
+            let entry = path.index(i);
+            let name = meta::text(device, "name");
             let path = entry.field("name");
             validate::push_all(&path, name, validate::dns1123_label(name), faults);
             if !names.insert(name) {

@@ -126,7 +126,8 @@ fn keep_allocated(new: &mut Tree, old: &Tree) {
     } else if needs_node_ports(old) {
         drop_node_ports(new, old);
     }
-    let (was, is) = (meta::int(old, HEALTH_PORT).unwrap_or(0), meta::int(new, HEALTH_PORT).unwrap_or(0));
+    let was = meta::int(old, HEALTH_PORT).unwrap_or(0);
+    let is = meta::int(new, HEALTH_PORT).unwrap_or(0);
     match (needs_health_port(old), needs_health_port(new)) {
         (true, true) if is == 0 && was != 0 => meta::set(new, HEALTH_PORT, was),
         (true, false) if is == was => drop(meta::remove(new, HEALTH_PORT)),
@@ -169,7 +170,8 @@ fn drop_node_ports(new: &mut Tree, old: &Tree) {
 
 fn validate_spec(tree: &Tree, faults: &mut Faults) {
     let path = Path::root("spec");
-    let (ty, empty) = (service_type(tree), Tree::Object(Map::new()));
+    let ty = service_type(tree);
+    let empty = Tree::Object(Map::new());
     let spec = tree.get("spec").unwrap_or(&empty);
     let ports = meta::list(spec, "ports");
     let headless = meta::text(spec, "clusterIP") == "None";
@@ -235,7 +237,9 @@ fn external_name(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
 }
 
 fn check_ports(path: &Path<'_>, ports: &[Tree], ty: &str, faults: &mut Faults) {
-    let (mut names, mut numbers, mut node_ports) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut numbers = BTreeSet::new();
+    let mut node_ports = BTreeSet::new();
     for (i, port) in ports.iter().enumerate() {
         let path = path.index(i);
         let before = faults.len();
@@ -288,7 +292,8 @@ fn affinity(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
 
 fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     addresses::check_update(new, old, faults);
-    let (was, is) = (meta::int(old, HEALTH_PORT).unwrap_or(0), meta::int(new, HEALTH_PORT));
+    let was = meta::int(old, HEALTH_PORT).unwrap_or(0);
+    let is = meta::int(new, HEALTH_PORT);
     if needs_health_port(old) && needs_health_port(new) && was != 0 && is != Some(was) {
         faults.push(Fault::forbidden(HEALTH_PORT, "field is immutable"));
     }
@@ -326,7 +331,8 @@ fn shown_external(tree: &Tree) -> String {
 
 fn shown_ports(tree: &Tree) -> String {
     let port = |port: &Tree| {
-        let (number, protocol) = (meta::int(port, "port").unwrap_or(0), meta::text(port, "protocol"));
+        let number = meta::int(port, "port").unwrap_or(0);
+        let protocol = meta::text(port, "protocol");
         match meta::int(port, "nodePort").unwrap_or(0) {
             0 => format!("{number}/{protocol}"),
             node_port => format!("{number}:{node_port}/{protocol}"),

@@ -20,7 +20,8 @@ pub(super) static SERVICE_CIDR: Kind = Kind::BuiltIn(&Rules {
     prepare_update: |new, old| common::restore(new, old, "status"),
     validate: validate_ranges,
     validate_update: |new, old, faults| {
-        let (new, old) = (meta::list(new, CIDRS), meta::list(old, CIDRS));
+        let new = meta::list(new, CIDRS);
+        let old = meta::list(old, CIDRS);
         let path = Path::root(CIDRS);
         // A range of the other family may come later.
         if new.len() != old.len() && (new.len(), old.len()) != (2, 1) {
@@ -40,7 +41,8 @@ pub(super) static SERVICE_CIDR: Kind = Kind::BuiltIn(&Rules {
 });
 
 fn validate_ranges(tree: &Tree, faults: &mut Faults) {
-    let (path, ranges) = (Path::root(CIDRS), meta::list(tree, CIDRS));
+    let path = Path::root(CIDRS);
+    let ranges = meta::list(tree, CIDRS);
     match ranges.len() {
         0 => faults.push(Fault::required(path, "at least one CIDR required")),
         1 | 2 => {

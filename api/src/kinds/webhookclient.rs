@@ -55,7 +55,8 @@ fn validate_service(path: &Path<'_>, service: &Tree, faults: &mut Faults) {
     if let Some(why) = validate::port(port).first() {
         faults.push(Fault::invalid(path.field("port"), port, format!("port is not valid: {why}")));
     }
-    let (path, given) = (path.field("path"), meta::text(service, "path"));
+    let path = path.field("path");
+    let given = meta::text(service, "path");
     if matches!(given, "" | "/") {
         return;
     }

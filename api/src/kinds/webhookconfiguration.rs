@@ -74,7 +74,8 @@ fn default(tree: &mut Tree) {
 }
 
 fn validate_webhooks(tree: &Tree, faults: &mut Faults) {
-    let (list, mut names) = (Path::root("webhooks"), BTreeSet::new());
+    let list = Path::root("webhooks");
+    let mut names = BTreeSet::new();
     for (i, webhook) in meta::list(tree, "webhooks").iter().enumerate() {
         let path = list.index(i);
         validate_webhook(&path, webhook, faults);
@@ -138,7 +139,8 @@ fn validate_name(path: &Path<'_>, name: &str, faults: &mut Faults) {
 pub(super) fn validate_rule(path: &Path<'_>, rule: &Tree, faults: &mut Faults) {
     for (field, entries) in [("operations", "operations"), ("apiGroups", "API groups"), ("apiVersions", "API versions")]
     {
-        let (path, list) = (path.field(field), meta::list(rule, field));
+        let path = path.field(field);
+        let list = meta::list(rule, field);
         if list.is_empty() {
             faults.push(Fault::required(path, ""));
         } else if list.len() > 1 && list.iter().any(|entry| entry == "*") {
@@ -164,7 +166,8 @@ fn validate_resources(path: &Path<'_>, resources: &[Tree], faults: &mut Faults) 
     if resources.is_empty() {
         faults.push(Fault::required(path, ""));
     }
-    let (mut all_below, mut below_all) = (BTreeSet::new(), BTreeSet::new());
+    let mut all_below = BTreeSet::new();
+    let mut below_all = BTreeSet::new();
     for (i, entry) in resources.iter().filter_map(Tree::as_str).enumerate() {
         let path = path.index(i);
         if entry.is_empty() {
@@ -209,7 +212,8 @@ pub(super) fn validate_conditions(path: &Path<'_>, conditions: &[Tree], faults: 
         if meta::text(condition, "expression").trim().is_empty() {
             faults.push(Fault::required(path.field("expression"), ""));
         }
-        let (path, name) = (path.field("name"), meta::text(condition, "name"));
+        let path = path.field("name");
+        let name = meta::text(condition, "name");
         if name.is_empty() {
             faults.push(Fault::required(path, ""));
             continue;

@@ -85,7 +85,8 @@ pub(super) fn scaled_warnings(tree: &Tree) -> Vec<String> {
     let mode = meta::annotation(tree, VERTICAL_SCALING).filter(|mode| !VERTICAL_SCALING_MODES.contains(mode));
     let path = Path::root("metadata.annotations");
     let tell = |mode| {
-        let (mode, known) = (quote(mode), VERTICAL_SCALING_MODES.join(", "));
+        let mode = quote(mode);
+        let known = VERTICAL_SCALING_MODES.join(", ");
         format!("{}: unknown value {mode} is treated as off; known values are {known}", path.key(VERTICAL_SCALING))
     };
     mode.map(tell).into_iter().chain(warnings(tree)).collect()

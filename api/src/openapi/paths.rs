@@ -166,7 +166,8 @@ impl Place<'_, '_> {
             (verb, _) => verb.to_owned(),
         };
         let scope = if self.scope == Scope::Namespaced { "Namespaced" } else { "" };
-        let (kind, version) = (self.kind.kind(), capital(self.kind.version()));
+        let kind = self.kind.kind();
+        let version = capital(self.kind.version());
         let below = self.subresource.map_or_else(String::new, |subresource| capital(subresource.name()));
         let all = if self.scope == Scope::AllNamespaces { "ForAllNamespaces" } else { "" };
         format!("{act}{}{version}{scope}{kind}{below}{all}", capital(&short_group(self.kind.group())))

@@ -73,7 +73,8 @@ impl Parts {
 
 impl Part {
     fn of(kinds: &[Kind], form: Form, descriptions: &Descriptions) -> Part {
-        let (mut paths, mut definitions) = (Vec::new(), Vec::new());
+        let mut paths = Vec::new();
+        let mut definitions = Vec::new();
         let mut seen = BTreeSet::new();
         // One group and version after the other: together they may be too large for trees.
         for kinds in by_path(kinds).values() {

@@ -186,7 +186,8 @@ fn merge_ordered(old: &mut Object, patch: &Object, field: &str, order: &Tree, sh
         Some(_) => Err(bad()),
     };
     let Some(order) = list(Some(order))? else { return Err(bad()) };
-    let (there, change) = (list(old.get(field))?, list(patch.get(field))?);
+    let there = list(old.get(field))?;
+    let change = list(patch.get(field))?;
     if patch.get(field).is_some_and(Tree::is_null) {
         full::remove(old, field);
         return Ok(());
@@ -214,7 +215,8 @@ fn check_order(change: &[Tree], order: &[Tree], merge_key: Option<&str>) -> Resu
     let mut rest = order.iter();
     for entry in change.iter().filter(|entry| entry.get(PATCH).is_none()) {
         if !rest.any(|wanted| same(entry, wanted, merge_key)) {
-            let (change, order) = (Tree::from(change.to_vec()), Tree::from(order.to_vec()));
+            let change = Tree::from(change.to_vec());
+            let order = Tree::from(order.to_vec());
             return Err(ApiError::bad_request(format!(
                 "The order in patch list:\n{change}\n doesn't match {} list:\n{order}\n",
                 SET_ORDER.trim_end_matches('/')
@@ -307,7 +309,8 @@ fn in_order(merged: Vec<Tree>, wanted: &[Tree], server: &[Tree], merge_key: Opti
     named.cold_sort_by_cached_key(|entry| place(wanted, entry));
     others.cold_sort_by_cached_key(|entry| place(server, entry).unwrap_or(usize::MAX));
     let mut sorted = Vec::with_capacity(named.len() + others.len());
-    let (mut named, mut others) = (named.into_iter().peekable(), others.into_iter().peekable());
+    let mut named = named.into_iter().peekable();
+    let mut others = others.into_iter().peekable();
     loop {
         let other_first = match (others.peek(), named.peek()) {
             (None, None) => return sorted,

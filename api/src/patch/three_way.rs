@@ -135,7 +135,8 @@ fn is_keyed(versions: Versions<'_>, key: &str) -> bool {
 
 /// Whether a list without keys is as wanted, entry by entry in order.
 fn is_met_by_place(versions: Versions<'_>, shape: Shape) -> bool {
-    let (wanted, current) = (entries(versions.wanted), entries(versions.current));
+    let wanted = entries(versions.wanted);
+    let current = entries(versions.current);
     let met = |(index, (wanted, current))| {
         let original = entries(versions.original).get(index).unwrap_or(&Tree::Null);
         patch_map(Versions { original, wanted, current }, shape).is_empty()
@@ -154,7 +155,8 @@ fn patch_entries(versions: Versions<'_>, element: Element) -> ListPatch {
     let Element { key, shape, retain_keys } = element;
     let find = |list: &'_ Tree, entry: &Tree| entries(list).iter().position(|other| other.get(key) == entry.get(key));
     let only_key = |entry: &Tree| Map::from_iter([(key.to_owned(), entry[key].clone())]);
-    let (original, current) = (entries(versions.original), entries(versions.current));
+    let original = entries(versions.original);
+    let current = entries(versions.current);
     let mut patch = ListPatch::default();
     let mut places = Vec::new();
     for wanted in entries(versions.wanted) {
@@ -190,7 +192,9 @@ fn patch_entries(versions: Versions<'_>, element: Element) -> ListPatch {
 /// A list whose entries are their own keys.
 fn patch_primitives(versions: Versions<'_>) -> ListPatch {
     let Versions { original, wanted, current } = versions;
-    let (original, wanted, current) = (entries(original), entries(wanted), entries(current));
+    let original = entries(original);
+    let wanted = entries(wanted);
+    let current = entries(current);
     let mut patch = ListPatch {
         entries: wanted.iter().filter(|value| !current.contains(value)).cloned().collect(),
         deleted: original.iter().filter(|value| !wanted.contains(value) && current.contains(value)).cloned().collect(),

@@ -33,7 +33,8 @@ fn object(json: &mut Json<'_>, out: &mut Writer, of: &Type) -> Result<(), WireEr
         let field = std::str::from_utf8(&key).ok().and_then(|key| of.field(key));
         match field.and_then(|field| Some((field, field.numbers.as_slice().split_last()?))) {
             Some((field, (number, parents))) if json.peek() != Some(b'n') => {
-                let (at, written) = (json.at, out.0.len());
+                let at = json.at;
+                let written = out.0.len();
                 embedded(json, out, parents, *number, field).or_else(|error| {
                     if !json.is_stored {
                         return Err(error);
@@ -251,7 +252,8 @@ impl<'a> Json<'a> {
     /// Returns a string with its quotes, and whether it has escapes.
     fn quoted(&mut self) -> Option<(&'a [u8], bool)> {
         self.expect(b'"')?;
-        let (start, mut has_escapes) = (self.at - 1, false);
+        let start = self.at - 1;
+        let mut has_escapes = false;
         loop {
             let rest = &self.text[self.at..];
             let found = memchr::memchr2(b'"', b'\\', rest)?;

@@ -93,7 +93,8 @@ impl Parsed {
     pub(crate) fn without_secrets(&self) -> Option<String> {
         let mut keys = std::collections::BTreeMap::<&str, Vec<String>>::new();
         for Setting { arg, value } in &self.settings {
-            let (key, value) = (arg.get_long()?, value.as_deref().map_or("true".into(), OsStr::to_string_lossy));
+            let key = arg.get_long()?;
+            let value = value.as_deref().map_or("true".into(), OsStr::to_string_lossy);
             if key != "token" && !value.split_once("://").is_some_and(|(_, rest)| rest.contains(['@', '?'])) {
                 keys.entry(key).or_default().push(serde_json::json!(value).to_string());
             }
@@ -149,7 +150,9 @@ pub(crate) fn parse(definitions: Definitions<'_>, words: &[OsString]) -> Result<
         return alone.map(|matches| Parsed { matches, settings: Vec::new(), file: None, warnings: Vec::new() });
     };
     let at = |Fault { line, why }| error(format!("`{}`, line {line}: {why}", file.path.display()));
-    let (mut words, mut settings, mut warnings) = (words.to_vec(), Vec::new(), Vec::new());
+    let mut words = words.to_vec();
+    let mut settings = Vec::new();
+    let mut warnings = Vec::new();
     for entry in entries::read(&file.bytes).map_err(at)? {
         let at = |why| at(Fault { line: entry.line, why });
         let arg = file.arg_of(&entry.key).map_err(at)?;
@@ -157,7 +160,8 @@ pub(crate) fn parse(definitions: Definitions<'_>, words: &[OsString]) -> Result<
         if let Some((source, text)) = file.overriding(arg, &given) {
             let own: Vec<_> = own.iter().map(|it| it.value.as_deref().unwrap_or(OsStr::new("true"))).collect();
             if own.join(OsStr::new(",")) != text {
-                let (path, Entry { key, line, .. }) = (file.path.display(), &entry);
+                let path = file.path.display();
+                let Entry { key, line, .. } = &entry;
                 warnings.push(format!("`{path}`, line {line}: `{key}` is ignored, because {source} overrides it"));
             }
             continue;

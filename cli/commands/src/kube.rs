@@ -186,7 +186,8 @@ impl Discovery {
         let text = |field: &str| {
             tree[field].as_str().filter(|text| !text.is_empty()).with_context(|| format!("a manifest has no `{field}`"))
         };
-        let (api_version, kind) = (text("apiVersion")?, text("kind")?);
+        let api_version = text("apiVersion")?;
+        let kind = text("kind")?;
         let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
         self.0
             .iter()

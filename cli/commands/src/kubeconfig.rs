@@ -96,7 +96,8 @@ mod tests {
     #[test]
     fn other_clusters_in_the_file_stay() {
         let dir = tempfile::tempdir().unwrap();
-        let (real, link) = (dir.path().join("real"), dir.path().join("config"));
+        let real = dir.path().join("real");
+        let link = dir.path().join("config");
         fs::write(&real, "clusters: [{name: prod, cluster: {server: 'https://p:1'}}]\n").unwrap();
         std::os::unix::fs::symlink(&real, &link).unwrap();
         assert_eq!(checked_path(Some(&link), dir.path()).unwrap(), link);

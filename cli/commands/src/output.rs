@@ -238,7 +238,8 @@ mod tests {
     #[test]
     fn a_target_may_be_a_link_or_no_file_at_all() {
         let dir = tempfile::tempdir().unwrap();
-        let (real, link) = (dir.path().join("real"), dir.path().join("link"));
+        let real = dir.path().join("real");
+        let link = dir.path().join("link");
         std::os::unix::fs::symlink(&real, &link).unwrap();
         std::fs::write(&real, "old").unwrap();
         let mut target = Target::open(&link).unwrap();

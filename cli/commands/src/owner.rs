@@ -32,10 +32,12 @@ pub(crate) fn adopt(data_dir: &Path, options: Option<&Path>) -> io::Result<()> {
         return Ok(());
     };
     if let Err(err) = switch_to((found.uid(), found.gid())) {
-        let (dir, owner) = (data_dir.display(), found.uid());
+        let dir = data_dir.display();
+        let owner = found.uid();
         tracing::warn!(%err, "cannot act as user {owner}: new files in `{dir}` may belong to root");
     } else if let Some(file) = options.filter(|file| !file.symlink_metadata().is_ok_and(|it| it.uid() == 0)) {
-        let (file, owner) = (file.display(), found.uid());
+        let file = file.display();
+        let owner = found.uid();
         tracing::warn!("running with only the rights of user {owner}, because `{file}` does not belong to root");
         drop_privileges()?;
     }

@@ -8,7 +8,8 @@ use std::path::Path;
 /// Writes the files that `directory` lacks, and returns their number. Writes nothing if one of the files exists with
 /// other contents.
 pub(crate) fn write(directory: &Path, files: &[File]) -> anyhow::Result<usize> {
-    let (mut missing, mut conflicts) = (Vec::new(), Vec::new());
+    let mut missing = Vec::new();
+    let mut conflicts = Vec::new();
     for file in files {
         let path = directory.join(file.path);
         match path.symlink_metadata() {

@@ -73,7 +73,8 @@ impl Files {
     pub(crate) fn targets<'a>(&self, session: &Session, discovery: &'a Discovery) -> anyhow::Result<Vec<Target<'a>>> {
         let mut found = Vec::new();
         for tree in &self.read()? {
-            let (name, resource) = (checked_name("resource", name_of(tree).to_owned())?, discovery.of(tree)?);
+            let name = checked_name("resource", name_of(tree).to_owned())?;
+            let resource = discovery.of(tree)?;
             let namespace = match tree["metadata"]["namespace"].as_str() {
                 named if resource.namespaced => session.scope.of(named)?,
                 _ => &session.namespace,
@@ -130,7 +131,8 @@ impl Selection {
                         let path = resource.path((!self.all_namespaces).then_some(session.namespace.as_str()), None);
                         let path = format!("{path}?labelSelector={}&fieldSelector={}", escape(labels), escape(fields));
                         found.extend(items(&session.client.get(&path).await?).iter().map(|item| {
-                            let (namespace, name) = (meta::namespace(item).to_owned(), name_of(item).to_owned());
+                            let namespace = meta::namespace(item).to_owned();
+                            let name = name_of(item).to_owned();
                             Target { resource, namespace, name, is_listed: true }
                         }));
                     }

@@ -45,7 +45,8 @@ impl Columns {
     pub fn parse_file(text: &str) -> Result<Self, ColumnsError> {
         let mut lines = text.lines();
         let mut words = || lines.next().map(|line| line.split_whitespace().collect::<Vec<_>>()).unwrap_or_default();
-        let (headers, paths) = (words(), words());
+        let headers = words();
+        let paths = words();
         if headers.is_empty() || headers.len() != paths.len() {
             return Err(ColumnsError::File { headers: headers.len(), paths: paths.len() });
         }

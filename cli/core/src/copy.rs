@@ -129,7 +129,8 @@ pub fn target(path: &str, is_dir: bool, name: &str) -> Target {
 pub fn below(asked: &str, entry: &Path) -> Result<PathBuf, CopyError> {
     let stray = || CopyError::Stray(entry.display().to_string());
     let text = entry.to_str().ok_or_else(stray)?;
-    let (asked, parts) = (parts(asked), parts(text));
+    let asked = parts(asked);
+    let parts = parts(text);
     let rest = parts.strip_prefix(asked.as_slice()).ok_or_else(stray)?;
     if rest.contains(&"..") {
         return Err(stray());

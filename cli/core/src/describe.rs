@@ -71,7 +71,8 @@ static DESCRIBERS: &[Describer] = &[
 ];
 
 fn describer_of(object: &Tree) -> Option<&'static Describer> {
-    let (api_version, kind) = (text(&object["apiVersion"]), text(&object["kind"]));
+    let api_version = text(&object["apiVersion"]);
+    let kind = text(&object["kind"]);
     DESCRIBERS.iter().find(|own| own.api_version == api_version && own.kind == kind)
 }
 

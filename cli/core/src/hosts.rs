@@ -38,7 +38,8 @@ impl Host {
         let short = text.strip_suffix(".cluster.local").unwrap_or(&text);
         let short = short.strip_suffix(".svc").unwrap_or(short);
         let mut labels = short.split('.');
-        let (name, given) = (labels.next().filter(|name| !name.is_empty())?, labels.next());
+        let name = labels.next().filter(|name| !name.is_empty())?;
+        let given = labels.next();
         let namespace = given.unwrap_or(namespace);
         let is_whole = labels.next().is_none() && !namespace.is_empty();
         is_whole.then(|| Host::Service { namespace: namespace.to_owned(), name: name.to_owned() })

@@ -231,7 +231,8 @@ x-own: {b: 1, a: 2}
 
     #[test]
     fn what_belongs_to_others_stays_as_it_was() {
-        let (before, text) = (tree(PROD), merge(PROD, OWN, Current::Switch).unwrap());
+        let before = tree(PROD);
+        let text = merge(PROD, OWN, Current::Switch).unwrap();
         let after = tree(&text);
         assert_eq!(after["current-context"], "dhow");
         for list in LISTS {

@@ -165,7 +165,8 @@ mod tests {
             json!({"metadata": {"name": "s"}, "spec": {"clusterIP": cluster_ip, "ports": [
                 {"name": "http", "port": 80, "targetPort": "web"}, {"port": 81, "targetPort": 9000}, {"port": 82}]}})
         };
-        let (usual, headless) = (service("10.0.0.1"), service("None"));
+        let usual = service("10.0.0.1");
+        let headless = service("None");
         for (text, service, expected) in [
             ("1:80", Some(&usual), Ok(8080)),
             ("1:http", Some(&usual), Ok(8080)),

@@ -123,7 +123,8 @@ impl<'a> Interpolator<'a> {
     }
 
     fn expand(&mut self, text: &str, depth: usize) -> Result<String, InterpolationError> {
-        let (mut out, mut rest) = (String::new(), text);
+        let mut out = String::new();
+        let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
             out.push_str(before);
             let name = &after[..name_length(after)];

@@ -228,7 +228,8 @@ mod tests {
 
     #[test]
     fn copies_that_are_set_aside_and_volumes_without_a_claim_have_rows() {
-        let (mut retained, mut nodes) = (volume(&json!({})), ready(&["a", "b", "c"]));
+        let mut retained = volume(&json!({}));
+        let mut nodes = ready(&["a", "b", "c"]);
         retained["spec"] = json!({"csi": {"volumeHandle": "h"}});
         let listed = json!([{"name": "h.60", "volume": "h", "since": 60}, {"name": "x", "volume": "x", "bytes": 12, "modified": 1}, {"name": "$(y)", "volume": "h"}]);
         meta::set_annotation(&mut nodes[1], aside::ANNOTATION, &listed.to_string());

@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn a_manifest_of_another_namespace_than_that_of_the_command_line_is_refused() {
-        let (default, given) = (Scope::Default("a".to_owned()), Scope::Given("a".to_owned()));
+        let default = Scope::Default("a".to_owned());
+        let given = Scope::Given("a".to_owned());
         for (scope, named, expected) in [
             (&default, None, Some("a")),
             (&default, Some(""), Some("a")),

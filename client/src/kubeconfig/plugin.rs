@@ -107,7 +107,8 @@ impl Plugin {
             drop(io::copy(&mut pipe, &mut io::sink()));
         });
         let late = || format!("did not finish within {} s: run it by hand to see what it waits for", limit.as_secs());
-        let (start, mut is_told) = (Instant::now(), false);
+        let start = Instant::now();
+        let mut is_told = false;
         let status = loop {
             if let Some(status) = child.try_wait().map_err(|err| format!("was lost: {err}"))? {
                 break status;
@@ -178,7 +179,8 @@ mod tests {
             (print(json!({"token": "secret\u{7f}"})), 60, "printed an invalid token"),
             (print(json!({"token": "secret", "expirationTimestamp": "soon"})), 60, "printed an `expirationTimestamp`"),
         ] {
-            let (api_version, args) = (Text(Some(API_VERSIONS[0].to_owned())), Some(vec!["-c".to_owned(), script]));
+            let api_version = Text(Some(API_VERSIONS[0].to_owned()));
+            let args = Some(vec!["-c".to_owned(), script]);
             let plugin = Plugin {
                 program: "sh".into(),
                 exec: Exec { api_version, args, ..Exec::default() },

@@ -116,7 +116,8 @@ impl Profile for UserProfile {
                     tokio::task::spawn_blocking(move || source.renew()).await.unwrap_or_else(|err| Err(err.to_string()))
                 }
             };
-            let (new, mut used) = (new.map_err(ClientError::Credential)?, self.used.lock());
+            let new = new.map_err(ClientError::Credential)?;
+            let mut used = self.used.lock();
             if new.identity.as_ref().map(|it| &it.cert_pem) != used.identity.as_ref().map(|it| &it.cert_pem) {
                 let tls = self.tls(new.identity.as_ref())?;
                 client.target_mut().set_tls(tls);

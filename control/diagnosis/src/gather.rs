@@ -140,7 +140,8 @@ impl<'a> Reader<'a> {
         let path =
             resource_path(kind.group, version, kind.plural, self.namespace.filter(|_| kind.is_namespaced()), None);
         let accept = if kind.needs_only_names() { METADATA_LIST } else { JSON };
-        let (mut pages, mut next) = (Vec::new(), String::new());
+        let mut pages = Vec::new();
+        let mut next = String::new();
         loop {
             let body = self.get(&format!("{path}?limit={PAGE_OBJECTS}{}{next}", kind.query), accept).await?.body;
             let page = spawn_blocking(move || Page::parse(kind, version, &body)).await.map_err(failed)??;

@@ -88,7 +88,8 @@ impl Disk {
         manifests: &BTreeSet<String>,
         intact: &BTreeSet<String>,
     ) -> io::Result<BTreeSet<String>> {
-        let (mut broken, mut entries) = (BTreeSet::new(), Vec::new());
+        let mut broken = BTreeSet::new();
+        let mut entries = Vec::new();
         for hex in manifests {
             let bytes = if intact.contains(hex) { fs::read(self.root.join("blobs").join(hex))? } else { Vec::new() };
             let tree: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
@@ -153,7 +154,9 @@ fn copy_checked<W: Write>(name: &str, mut content: impl Read, create: impl FnOnc
         }
         _ => return Err(invalid(format!("`{name}` is not a registry file"))),
     };
-    let (mut file, mut hash, mut piece) = (create()?, Sha256::new(), vec![0; PIECE_BYTES]);
+    let mut file = create()?;
+    let mut hash = Sha256::new();
+    let mut piece = vec![0; PIECE_BYTES];
     loop {
         let read = content.read(&mut piece)?;
         if read == 0 {

@@ -54,7 +54,8 @@ impl Digest {
     }
 
     async fn of_file(file: &mut File) -> io::Result<Self> {
-        let (mut hash, mut piece) = (Sha256::new(), vec![0; crate::PIECE_BYTES]);
+        let mut hash = Sha256::new();
+        let mut piece = vec![0; crate::PIECE_BYTES];
         loop {
             match file.read(&mut piece).await? {
                 0 => return Ok(Self::from_hash(hash)),
@@ -194,7 +195,8 @@ impl Disk {
             _ => {}
         }
         // Somebody may have pushed it again meanwhile, or removed it.
-        let (read, path) = (file.metadata().await?, self.blob_path(digest));
+        let read = file.metadata().await?;
+        let path = self.blob_path(digest);
         if found(fs::metadata(&path).await)?.is_some_and(|there| there.ino() == read.ino()) {
             tracing::warn!(%digest, "removed a damaged blob: push its image again");
             found(fs::remove_file(path).await)?;
@@ -307,7 +309,8 @@ impl Disk {
     /// All repositories that have a manifest, by name. Blocks.
     pub(crate) fn repositories(&self) -> io::Result<Vec<String>> {
         let root = self.root.join("repositories");
-        let (mut names, mut dirs) = (Vec::new(), vec![root.clone()]);
+        let mut names = Vec::new();
+        let mut dirs = vec![root.clone()];
         while let Some(dir) = dirs.pop() {
             for entry in std::fs::read_dir(&dir)? {
                 let entry = entry?;

@@ -36,7 +36,8 @@ impl Disk {
 
     /// Records that a repository has a blob.
     pub(crate) fn remember(&self, name: &str, digest: &Digest) {
-        let (pair, mut recent) = ((digest.hex().to_owned(), name.to_owned()), self.recent());
+        let pair = (digest.hex().to_owned(), name.to_owned());
+        let mut recent = self.recent();
         if recent.pairs.insert(pair.clone()) {
             recent.order.entry(namespace_of(name).to_owned()).or_default().push_back(pair);
         }
@@ -50,7 +51,8 @@ impl Disk {
 
     /// Takes an uploaded blob from a repository. Returns whether another one recently had it too.
     pub(crate) fn forget(&self, name: &str, digest: &Digest) -> bool {
-        let (pair, mut recent) = ((digest.hex().to_owned(), name.to_owned()), self.recent());
+        let pair = (digest.hex().to_owned(), name.to_owned());
+        let mut recent = self.recent();
         recent.pairs.remove(&pair);
         recent.order.retain(|_, own| {
             own.retain(|other| *other != pair);

@@ -242,7 +242,8 @@ impl Registry {
         work: impl FnOnce(&Disk, &str) -> T + Send + 'static,
     ) -> Result<T, Refusal> {
         let turn = self.disk.jobs.wait(namespace_of(name)).await;
-        let (disk, name) = (self.disk.clone(), name.to_owned());
+        let disk = self.disk.clone();
+        let name = name.to_owned();
         let job = move || {
             let _turn = turn;
             work(&disk, &name)
@@ -390,7 +391,8 @@ impl Registry {
 
     async fn finish(&self, upload: &OpenUpload, digest: &str) -> Result<Response<RegistryBody>, Refusal> {
         let digest: Digest = digest.parse()?;
-        let (name, finished) = (&upload.repository, self.disk.finish(upload, &digest).await);
+        let name = &upload.repository;
+        let finished = self.disk.finish(upload, &digest).await;
         self.disk.close(upload)?;
         finished?;
         self.disk.remember(name, &digest);

@@ -38,8 +38,11 @@ impl Disk {
         let query = uri.query().unwrap_or_default();
         let wanted = query_value(query, "artifactType").filter(|wanted| !wanted.is_empty());
         let after = query_value(query, "last").unwrap_or_default();
-        let (mut entries, mut last, mut has_more) = (Vec::new(), String::new(), false);
-        let (mut page_bytes, mut read_bytes) = (0, 0);
+        let mut entries = Vec::new();
+        let mut last = String::new();
+        let mut has_more = false;
+        let mut page_bytes = 0;
+        let mut read_bytes = 0;
         let all = self.referrers_by_subject(name)?.remove(subject.hex()).unwrap_or_default();
         for hex in all.into_iter().filter(|hex| *hex > after) {
             if read_bytes >= READ_BYTES_MAX {

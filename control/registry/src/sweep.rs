@@ -58,7 +58,8 @@ impl Disk {
         let began = SystemTime::now() - CLOCK_LAG;
         let untagged_before = began.checked_sub(keep.untagged).unwrap_or(SystemTime::UNIX_EPOCH);
         self.close_idle()?;
-        let (mut swept, mut users) = (Swept::default(), BTreeMap::<String, BTreeSet<String>>::new());
+        let mut swept = Swept::default();
+        let mut users = BTreeMap::<String, BTreeSet<String>>::new();
         for name in self.repositories()? {
             let needed = self.needed(&name, keep.used, Some(untagged_before))?;
             for hex in names_in(&self.manifests_dir(&name))?.difference(&needed.manifests) {

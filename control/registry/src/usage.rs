@@ -99,7 +99,8 @@ impl Account {
 impl Usage {
     /// Records the new size of a repository's file, unless its growth exceeds the budget.
     pub(crate) fn charge(&self, repository: &str, path: &Path, bytes: u64, budget: Budget) -> Result<(), Refusal> {
-        let (namespace, mut accounts) = (namespace_of(repository), self.0.lock());
+        let namespace = namespace_of(repository);
+        let mut accounts = self.0.lock();
         let Some(account) = accounts.get_mut(namespace) else { return Ok(()) };
         let old = account.files.get(path).copied();
         let growth = bytes.max(BLOCK_BYTES).saturating_sub(old.unwrap_or(0));
@@ -172,7 +173,8 @@ impl Disk {
     /// Releases the files that are gone, and the blobs that only other namespaces still need. `users` has the namespaces
     /// that need each blob. Blocks.
     pub(crate) fn settle_accounts(&self, users: &BTreeMap<String, BTreeSet<String>>) {
-        let (namespaces, blobs) = (self.usage.0.lock().keys().cloned().collect::<Vec<_>>(), self.root.join("blobs"));
+        let namespaces = self.usage.0.lock().keys().cloned().collect::<Vec<_>>();
+        let blobs = self.root.join("blobs");
         for namespace in namespaces {
             let paths = self.usage.edit(&namespace, |account| account.files.keys().cloned().collect::<Vec<_>>());
             for path in paths.unwrap_or_default() {

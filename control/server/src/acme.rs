@@ -110,7 +110,8 @@ pub(crate) async fn fulfill(
     let ended = tokio::time::timeout(ORDER_MAX, obtain(admission, authority, &http, order)).await;
     let ended = ended
         .unwrap_or_else(|_| Err(OrderError(format!("no certificate was issued within {} s", ORDER_MAX.as_secs()))));
-    let (namespace, secret) = (&*order.namespace, &*order.secret);
+    let namespace = &*order.namespace;
+    let secret = &*order.secret;
     match ended {
         Ok(()) => {
             info!(namespace, secret, "obtained a certificate from the ACME server");
@@ -210,7 +211,8 @@ async fn keep(
 
 /// What the authority is to find at the hosts that it does not remember.
 async fn answers(order: &mut Order) -> Result<Vec<ChallengeAnswer>, OrderError> {
-    let (mut all, mut answers) = (order.authorizations(), Vec::new());
+    let mut all = order.authorizations();
+    let mut answers = Vec::new();
     while let Some(one) = all.next().await {
         let mut one = one?;
         if one.status != AuthorizationStatus::Pending {
@@ -230,7 +232,8 @@ async fn answers(order: &mut Order) -> Result<Vec<ChallengeAnswer>, OrderError> 
 
 /// What the authority did not like at the hosts.
 async fn fault_of_hosts(order: &mut Order) -> Option<OrderError> {
-    let (mut all, mut found) = (order.authorizations(), Vec::new());
+    let mut all = order.authorizations();
+    let mut found = Vec::new();
     while let Some(Ok(mut one)) = all.next().await {
         let host = one.identifier().to_string();
         let Ok(state) = one.refresh().await else { continue };

@@ -122,7 +122,8 @@ impl WriteHooks for Hooks<'_> {
         index: Option<Index>,
     ) -> impl Future<Output = Result<(Txn, Option<Index>), ApiError>> + Send {
         // The future must not borrow `self`, which is not `Sync`.
-        let (old, admission) = (self.old.as_ref(), self.admission);
+        let old = self.old.as_ref();
+        let admission = self.admission;
         async move {
             match old {
                 Some(old) => old.stored(admission, txn, index).await,

@@ -223,7 +223,8 @@ pub(crate) fn begin(audit: &Arc<Audit>, user: Option<&User>, info: &RequestInfo,
         _ => {}
     }
     let media = media::body_media(headers.get(CONTENT_TYPE).and_then(|value| value.to_str().ok())).ok();
-    let (request_copy, response) = (BodyCopy::default(), BodyCopy::default());
+    let request_copy = BodyCopy::default();
+    let response = BodyCopy::default();
     if let Target::Resource(target) = &info.target {
         let parts = [
             ("resource", target.resource.as_str()),
@@ -242,7 +243,8 @@ pub(crate) fn begin(audit: &Arc<Audit>, user: Option<&User>, info: &RequestInfo,
             request.headers_mut().remove(ACCEPT_ENCODING);
         }
     }
-    let (info, event) = (info.clone(), Mutex::new(event));
+    let info = info.clone();
+    let event = Mutex::new(event);
     let tenant = user.unwrap_or(&nobody).tenant().to_owned();
     let record = Record {
         audit: audit.clone(),

@@ -198,7 +198,8 @@ impl Backups {
     }
 
     async fn note_missed(&self, missed: Missed) {
-        let (dir, record) = (self.dir.clone(), json!(missed));
+        let dir = self.dir.clone();
+        let record = json!(missed);
         *self.missed.lock() = Some(missed);
         let _stopping = dhow_tasks::spawn_blocking(move || write_record(&dir, MISSED, &record)).await;
     }

@@ -140,7 +140,8 @@ enum Event {
 
 impl Run {
     async fn until_lagged(&mut self, executor: &Arc<Executor>) {
-        let (clock, last_step) = (&executor.store.clock, executor.store.clock.last_step());
+        let clock = &executor.store.clock;
+        let last_step = executor.store.clock.last_step();
         let mut changes = executor.store.replica.watch_all();
         for object in std::mem::take(&mut changes.objects) {
             self.handle(In::Changed(Arc::new(initial(object))));
@@ -339,8 +340,8 @@ async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, 
             executor.admission.write(kind, false, |ctx| plan::update(ctx, kind, name_of(&tree), tree.clone())).await
         }
         Write::ApproveCertificate { tree } => {
-            let (kind, approved) =
-                (&kind_of(executor, &tree)?, certificates::auto_approve(tree, &executor.store.view())?);
+            let kind = &kind_of(executor, &tree)?;
+            let approved = certificates::auto_approve(tree, &executor.store.view())?;
             let name = name_of(&approved);
             executor
                 .admission
@@ -375,7 +376,8 @@ async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, 
         Write::Scale { resource, api_version, namespace, name, replicas } => {
             let kind = json!({"apiVersion": api_version, "kind": kind_named(executor, &resource)?.kind()});
             let kind = &kind_of(executor, &kind)?;
-            let (name, scale) = (Name { namespace: &namespace, name: &name }, json!({"spec": {"replicas": replicas}}));
+            let name = Name { namespace: &namespace, name: &name };
+            let scale = json!({"spec": {"replicas": replicas}});
             executor.admission.write(kind, false, |ctx| plan::update_scale(ctx, kind, name, &scale)).await
         }
         Write::Finalize { tree } => {

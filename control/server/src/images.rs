@@ -160,7 +160,8 @@ pub(crate) async fn handle(
     user: &User,
     mut request: Request<RequestBody>,
 ) -> Result<ApiResponse, ApiError> {
-    let (path, method) = (request.uri().path().to_owned(), request.method().clone());
+    let path = request.uri().path().to_owned();
+    let method = request.method().clone();
     let is_read = matches!(method, Method::GET | Method::HEAD);
     if !is_read && method != Method::DELETE {
         request.extensions_mut().insert(owner::of_push(&path, user, &images.store.view())?);
@@ -242,7 +243,9 @@ async fn fetch_referrers(images: &Images, repository: &str, subject: &str) {
         debug!(repository, subject, "listing referrers from local state, which may be stale");
     }
     let objects: Vec<_> = images.store.replica.state().list(IMAGES, None).cloned().collect();
-    let (registry, name, subject) = (images.registry.clone(), repository.to_owned(), subject.to_owned());
+    let registry = images.registry.clone();
+    let name = repository.to_owned();
+    let subject = subject.to_owned();
     let missing = dhow_tasks::spawn_blocking(move || {
         let named = objects
             .iter()
@@ -414,7 +417,8 @@ async fn follow_until_lagged(images: &Images) {
     let present: Vec<_> = images.store.replica.state().list(IMAGES, None).cloned().collect();
     todo.extend(present.iter().map(|object| (object.key.clone(), (Record::read(&object.tree()), true))));
     let mut backoff = Backoff::new(RETRY, RETRY_MAX);
-    let (mut rest, mut told) = (backoff.next_delay(), BTreeSet::new());
+    let mut rest = backoff.next_delay();
+    let mut told = BTreeSet::new();
     loop {
         for (key, (record, wanted)) in std::mem::take(&mut todo) {
             if let Err(why) = bring_in_step(images, &record, wanted).await {
@@ -505,7 +509,8 @@ pub(crate) async fn archive(images: &Images) -> Result<(Archive, Vec<String>), A
 }
 
 async fn intact_files(images: &Images) -> Result<Archive, ApiError> {
-    let (registry, objects) = (images.registry.clone(), sweep::objects(images));
+    let registry = images.registry.clone();
+    let objects = sweep::objects(images);
     let archive = dhow_tasks::spawn_blocking(move || registry.archive(&sweep::digests_in(&objects))).await;
     let archive = archive.map_err(|error| ApiError::internal(error.to_string()))?;
     archive.map_err(|error| ApiError::internal(format!("reading the registry's files: {error}")))
@@ -571,7 +576,9 @@ pub(crate) async fn adopt(images: &Images) {
             let Some(digest) = here.headers().get(CONTENT_DIGEST).and_then(|value| value.to_str().ok()) else {
                 continue;
             };
-            let (repository, reference, digest) = (repository.to_owned(), tag.to_owned(), digest.to_owned());
+            let repository = repository.to_owned();
+            let reference = tag.to_owned();
+            let digest = digest.to_owned();
             ops.push(Record { repository, reference, digest, subject: String::new(), owner: String::new() }.put());
         }
     }

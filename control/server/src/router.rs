@@ -107,15 +107,18 @@ pub(crate) async fn handle(
     }
     let span = debug_span!("request", method = %request.method(), path = request.uri().path());
     let encoding = media::status_encoding(header(request.headers(), ACCEPT));
-    let (is_head, is_h2) = (request.method() == Method::HEAD, request.version() == Version::HTTP_2);
+    let is_head = request.method() == Method::HEAD;
+    let is_h2 = request.version() == Version::HTTP_2;
     let (head, body) = request.into_parts();
-    let (uri, agent) = (head.uri.clone(), head.headers.get(USER_AGENT).cloned());
+    let uri = head.uri.clone();
+    let agent = head.headers.get(USER_AGENT).cloned();
     let (body, left) = RequestBody::new(body);
     let request = Request::from_parts(head, body);
     // In a box, for the future is moved a few times before it runs; and the less common ways below in boxes of their
     // own, for otherwise each request would be as large as the largest of them.
     let scope = audit::Scope::new(app.audit.as_deref());
-    let (began, observed) = (Instant::now(), Observed::default());
+    let began = Instant::now();
+    let observed = Observed::default();
     let routed = scope.handle(Box::pin(route(&app, &connection, certificate.as_deref(), &observed, request)));
     let answer = AssertUnwindSafe(routed).catch_unwind();
     let mut has_panicked = false;
@@ -150,7 +153,8 @@ pub(crate) async fn handle(
         // Otherwise a scraper behind a load balancer would stay with the one member that is cut off.
         connection.dismissed.notify_one();
     }
-    let (kind, is_served) = (observed.kind.into_inner().unwrap_or_default(), observed.is_served.into_inner());
+    let kind = observed.kind.into_inner().unwrap_or_default();
+    let is_served = observed.is_served.into_inner();
     app.metrics.requests.count(kind, is_served, answer.status().as_u16(), began.elapsed());
     if let Some(traced) = traced {
         traced.end(Owner::of_cluster("dhow-apiserver"), answer.status().as_u16());
@@ -160,7 +164,8 @@ pub(crate) async fn handle(
 
 /// What requests of one sort are called together: `list pods`.
 fn span_name(request: &Request<Incoming>) -> String {
-    let (method, uri) = (request.method().as_str(), request.uri());
+    let method = request.method().as_str();
+    let uri = request.uri();
     let info = RequestInfo::parse(method, uri.path(), &Query::parse(uri.query().unwrap_or("")));
     match info.target {
         Target::Path(_) => method.to_owned(),
@@ -178,7 +183,8 @@ async fn route(
     observed: &Observed,
     mut request: Request<RequestBody>,
 ) -> Result<ApiResponse, ApiError> {
-    let (path, query_text) = (request.uri().path().to_owned(), request.uri().query().unwrap_or("").to_owned());
+    let path = request.uri().path().to_owned();
+    let query_text = request.uri().query().unwrap_or("").to_owned();
     let query = Query::parse(&query_text);
     let info = RequestInfo::parse(request.method().as_str(), &path, &query);
     observed.kind.get_or_init(|| RequestKind::of(&info));
@@ -242,7 +248,8 @@ async fn route(
     }
     let mut seat = app.access.fairness.enter(&user, &info).await?;
     let limit = options::time_limit_ms(&info, &query)?;
-    let (is_read, body) = (request.method().is_safe(), request.body_mut().watch());
+    let is_read = request.method().is_safe();
+    let body = request.body_mut().watch();
     if !is_read {
         app.unsent.check(&user)?;
     }

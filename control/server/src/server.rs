@@ -127,7 +127,9 @@ impl Server {
     /// A certificate for a node that lives in this process. When it first connects, it takes over the name.
     pub fn issue_node_identity(&self, name: &str) -> Result<Identity, ServerError> {
         let identity = self.app.certs.issue_node(name, &self.app.holders.local_key(name)?)?;
-        let (store, cert_pem, name) = (self.app.store.clone(), identity.cert_pem.clone(), name.to_owned());
+        let store = self.app.store.clone();
+        let cert_pem = identity.cert_pem.clone();
+        let name = name.to_owned();
         self.background.spawn("record of a certificate", async move { certs::record(&store, &cert_pem, &name).await });
         Ok(identity)
     }
@@ -170,7 +172,8 @@ impl Server {
         let Server { app, endpoint, tasks, background, links, .. } = self;
         tasks.stop(STOP_DEADLINE).await;
         background.stop(STOP_DEADLINE).await;
-        let (replica, _thread) = (app.store.replica.clone(), app.membership.links.thread().clone());
+        let replica = app.store.replica.clone();
+        let _thread = app.membership.links.thread().clone();
         let audit = app.audit.clone();
         drop(app);
         replica.close().await;

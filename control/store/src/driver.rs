@@ -270,14 +270,16 @@ impl Driver {
     }
 
     fn hear(&mut self, first: FromPeer) {
-        let (mut next, mut left) = (Some(first), ROUND_MESSAGES_MAX);
+        let mut next = Some(first);
+        let mut left = ROUND_MESSAGES_MAX;
         while let Some(message) = next {
             match message {
                 FromPeer::Message(bytes) => self.give(In::Message(bytes)),
                 FromPeer::SnapshotSent { to, ok } => self.give(In::SnapshotSent { to, ok }),
                 FromPeer::Unreachable(member) => self.give(In::Unreachable(member)),
                 FromPeer::Snapshot { message, image } => {
-                    let (position, members) = (image.position, image.members.clone());
+                    let position = image.position;
+                    let members = image.members.clone();
                     self.work.arrived = Some(image);
                     self.give(In::Snapshot { message, position, members });
                     // Nobody wanted it, or it is being installed.

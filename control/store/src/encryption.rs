@@ -121,7 +121,8 @@ impl Keys {
         let mut salt = [0; 16];
         SystemRandom::new().fill(&mut salt).ok()?;
         let first = &all[0];
-        let (id, writer) = (first.id(), first.derive(&salt));
+        let id = first.id();
+        let writer = first.derive(&salt);
         Some(Arc::new(Self { id, writer, salt, written: AtomicU64::new(0), all }))
     }
 }
@@ -138,7 +139,8 @@ impl Encryption {
 
     /// The same with keys that are kept apart: backups do not hold them.
     pub fn apart(self) -> Self {
-        let (keys, confidential) = (self.keys(), self.0.confidential);
+        let keys = self.keys();
+        let confidential = self.0.confidential;
         let keys = RwLock::new(keys);
         Self(Arc::new(Inner { confidential, is_apart: true, keys, reader: Mutex::default() }))
     }

@@ -104,7 +104,8 @@ impl Flusher {
     /// Starts the thread, which owns the database from now on. A new store has none yet: the first flush makes it.
     pub(crate) fn start(objects: Option<Objects>, disk: Disk) -> std::io::Result<Self> {
         let shared = Arc::new(Shared { pending: Mutex::default(), changed: Condvar::new(), done: Notify::new() });
-        let (worker, behind_bytes_max) = (shared.clone(), disk.behind_bytes_max);
+        let worker = shared.clone();
+        let behind_bytes_max = disk.behind_bytes_max;
         let work = move || {
             if let Err(panic) = catch_unwind(AssertUnwindSafe(|| worker.run(objects, &disk))) {
                 worker.report(Err(format!("its thread panicked: {}", panic_text(&*panic))));
@@ -198,7 +199,8 @@ impl Shared {
     }
 
     fn run(&self, mut objects: Option<Objects>, disk: &Disk) {
-        let (mut full, mut rewritten) = (false, 0);
+        let mut full = false;
+        let mut rewritten = 0;
         while let Some(Taken { work, bytes, stop }) = self.next(disk.every, full) {
             // Not before there is a database: the threads that sled makes with the first one would inherit it.
             if objects.is_some() {
@@ -286,7 +288,8 @@ impl Shared {
             return Some(Taken { work: Work::Replace(image), bytes, stop });
         }
         let target = pending.target.take()?;
-        let (dirty, bytes) = (std::mem::take(&mut pending.dirty), std::mem::take(&mut pending.bytes));
+        let dirty = std::mem::take(&mut pending.dirty);
+        let bytes = std::mem::take(&mut pending.bytes);
         pending.taken = bytes;
         Some(Taken { work: Work::Flush(dirty, target), bytes, stop })
     }
@@ -347,7 +350,8 @@ mod tests {
         let path = Objects::path(dir.path());
         let free = Arc::new(AtomicU64::new(0));
         let looked = Arc::new(AtomicU64::new(0));
-        let (room, looks) = (free.clone(), looked.clone());
+        let room = free.clone();
+        let looks = looked.clone();
         let free_bytes = Box::new(move || {
             looks.fetch_add(1, Ordering::SeqCst);
             room.load(Ordering::SeqCst)
@@ -368,7 +372,8 @@ mod tests {
             let mut changes = Vec::new();
             let txn = Txn::one(Op::Put { key, value, expect: Expect::Any, expires: None });
             state.apply_into(index, &txn, &mut changes).unwrap();
-            let (applied, members) = (Position { index, term: 1 }, members.clone());
+            let applied = Position { index, term: 1 };
+            let members = members.clone();
             flusher.add(&changes, Checkpoint { applied, revision: index, hash: state.hash(), members });
             let before = looked.load(Ordering::SeqCst);
             let deadline = dhow_testing::Deadline::new("the flusher to check the free space");

@@ -118,17 +118,22 @@ impl Snapshot {
     pub(crate) fn new(state: &State, position: Position, members: Members) -> Self {
         let objects: Vec<_> = state.iter().cloned().collect();
         let bytes = objects.iter().map(|object| object.json().len() + RECORD_HEAD + 64).sum();
-        let (revision, hash, count) = (state.revision(), state.hash(), objects.len() as u64);
+        let revision = state.revision();
+        let hash = state.hash();
+        let count = objects.len() as u64;
         let head = Head { position, revision, hash, members, count, format: WHOLE };
-        let (objects, rest) = (objects.into_iter(), Bytes::new());
+        let objects = objects.into_iter();
+        let rest = Bytes::new();
         Self { head, message: None, encryption: None, objects, rest, bytes, crc: 0, stage: Stage::Head }
     }
 
     /// The same without any objects.
     pub(crate) fn bare(state: &State, position: Position, members: Members) -> Self {
-        let (revision, hash) = (state.revision(), state.hash());
+        let revision = state.revision();
+        let hash = state.hash();
         let head = Head { position, revision, hash, members, count: 0, format: BARE };
-        let (objects, rest) = (Vec::new().into_iter(), Bytes::new());
+        let objects = Vec::new().into_iter();
+        let rest = Bytes::new();
         Self { head, message: None, encryption: None, objects, rest, bytes: 0, crc: 0, stage: Stage::Head }
     }
 
@@ -316,7 +321,8 @@ impl Reader {
             return Err(ImageError::Foreign);
         }
         let Some(mut fixed) = self.buffer.get(8..16) else { return Ok(None) };
-        let (format, len) = (fixed.get_u32_le(), fixed.get_u32_le() as usize);
+        let format = fixed.get_u32_le();
+        let len = fixed.get_u32_le() as usize;
         if ![WHOLE, BARE, ENCRYPTED].contains(&format) {
             return Err(ImageError::Newer { found: format });
         }
@@ -331,7 +337,11 @@ impl Reader {
         head.advance(16);
         head.truncate(len);
         let mut word = || head.get_u64_le();
-        let (index, term, revision, hash, count) = (word(), word(), word(), word(), word());
+        let index = word();
+        let term = word();
+        let revision = word();
+        let hash = word();
+        let count = word();
         if format == ENCRYPTED {
             let key = take_key(&mut head).ok_or(ImageError::Damaged("its key is unreadable"))?;
             if let Some(key) = key {
@@ -339,7 +349,8 @@ impl Reader {
             }
         }
         let members = Members::decode(&head).ok_or(ImageError::Damaged("its members are unreadable"))?;
-        let (position, revision) = (Position { index, term }, Revision(revision));
+        let position = Position { index, term };
+        let revision = Revision(revision);
         self.head = Some(Head { position, revision, hash, members, count, format });
         Ok(Some(()))
     }
@@ -390,7 +401,8 @@ fn take_key(head: &mut BytesMut) -> Option<Option<DataKey>> {
 
 /// `Ok(None)`: it does not have our form.
 fn read_object(encryption: Option<&Encryption>, mut record: &[u8]) -> Result<Option<Object>, SealError> {
-    let (revision, expires) = (record.get_u64_le(), record.get_i64_le());
+    let revision = record.get_u64_le();
+    let expires = record.get_i64_le();
     let key_len = record.get_u32_le();
     let Some((key, text)) = record.split_at_checked((key_len & !SEALED) as usize) else { return Ok(None) };
     let json = match key_len & SEALED {

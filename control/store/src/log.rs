@@ -339,7 +339,8 @@ impl Writer {
     /// All that waits and fits into a frame, of how many jobs, and the one behind that does not.
     fn gather(&mut self, queue: &Receiver<Job>, first: Persist) -> (Vec<Persist>, u64, Option<Job>) {
         let mut size = bytes(&first) as usize;
-        let (mut persists, mut jobs) = (vec![first], 1);
+        let mut persists = vec![first];
+        let mut jobs = 1;
         while size < FRAME_BYTES_MAX {
             match queue.try_recv() {
                 Ok(Job::Persist(persist)) => {
@@ -455,7 +456,8 @@ mod tests {
         let mut log = Log::start(Wal::open(dir.path(), &Owner::plain(1), 1 << 20, 0).unwrap().0).unwrap();
         let mut written = 0;
         let mut here = |log: &Log, bytes: usize| {
-            let (index, data) = (written + 1, Bytes::from(vec![7; bytes]));
+            let index = written + 1;
+            let data = Bytes::from(vec![7; bytes]);
             let entries = vec![Entry { index, term: 1, kind: EntryKind::Normal, tag: Bytes::new(), data }];
             let left = log.persist_here(Persist { number: index, entries, hard_state: HardState::default() });
             written += u64::from(left.is_ok());

@@ -103,7 +103,9 @@ impl Objects {
 
     /// Ends what a process before has begun: an image that is complete takes its place, one that is not is removed.
     pub(crate) fn settle(dir: &Path) -> Result<(), OpenError> {
-        let (making, next, path) = (dir.join(MAKING), dir.join(NEXT), Self::path(dir));
+        let making = dir.join(MAKING);
+        let next = dir.join(NEXT);
+        let path = Self::path(dir);
         if !making.exists() && !next.exists() {
             return Ok(());
         }
@@ -197,7 +199,9 @@ impl Objects {
         let progress = Arc::new(AtomicU64::new(0));
         #[expect(clippy::disallowed_methods, reason = "carries one result, at start-up")]
         let (sender, answer) = mpsc::channel();
-        let (counter, own_path, owner) = (progress.clone(), path.to_owned(), owner.clone());
+        let counter = progress.clone();
+        let own_path = path.to_owned();
+        let owner = owner.clone();
         let work = move || {
             let loaded = Self::open(&own_path, &owner).and_then(|objects| match objects.read(&own_path, &counter) {
                 Ok(image) => Ok((objects, image)),
@@ -393,7 +397,8 @@ fn key_of(key: &[u8]) -> Option<Key> {
 fn sync_below(dir: &Path) -> io::Result<()> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
-        let (path, facts) = (entry.path(), entry.metadata()?);
+        let path = entry.path();
+        let facts = entry.metadata()?;
         if facts.is_dir() {
             sync_below(&path)?;
         } else if facts.len() > 0 {

@@ -57,7 +57,8 @@ pub(crate) fn recover(config: &Config) -> Result<Recovered, OpenError> {
     let lock = lock::take(dir)?;
     check_condemned(dir)?;
     Objects::settle(dir)?;
-    let (log, database) = (dir.join("wal"), Objects::path(dir));
+    let log = dir.join("wal");
+    let database = Objects::path(dir);
     let had_log = Wal::exists(&log)?;
     let (loaded, mut wal, contents) = match load(config, &database) {
         Ok(loaded) => {
@@ -150,7 +151,8 @@ fn is_begun(contents: &Contents) -> bool {
 /// What lies in the log behind the state; writes down how a log begins that has nothing yet.
 fn join_up(loaded: &Loaded, wal: &mut Wal, contents: Contents, log: &Path) -> Result<Restored, OpenError> {
     let Loaded { applied, members, installed, .. } = loaded;
-    let (applied, members) = (*applied, members.clone().unwrap_or_default());
+    let applied = *applied;
+    let members = members.clone().unwrap_or_default();
     let begun = is_begun(&contents);
     let Contents { mut entries, hard_state, checkpoint, reset, first, last, loss, .. } = contents;
     entries.retain(|entry| entry.index > applied.index);

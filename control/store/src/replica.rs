@@ -223,7 +223,8 @@ impl Replica {
         let alone = restored.members.is_sole_voter(member) && !others_came && !witness;
         let applied_state = Mutex::new(AppliedState { applied: restored.applied, members: restored.members.clone() });
         let chance = RandomState::new();
-        let (incarnation, seed) = (chance.hash_one(std::process::id()), chance.hash_one(Instant::now()));
+        let incarnation = chance.hash_one(std::process::id());
+        let seed = chance.hash_one(Instant::now());
         let tick_ms = u64::try_from(config.tick.as_millis()).unwrap_or(u64::MAX);
         let settings =
             dhow_consensus::Config { member, incarnation, seed, tick_ms, witness, lag_max: LagMax::default() };
@@ -275,7 +276,10 @@ impl Replica {
             reason = "held only until the commit; writers have passed the server's fair queues"
         )]
         let room = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
-        let (inbox, role, failure, encryption) = (inbox_sender, role_now, failed, config.encryption);
+        let inbox = inbox_sender;
+        let role = role_now;
+        let failure = failed;
+        let encryption = config.encryption;
         let dir_of = dir.clone();
         let replica =
             Replica { shared, requests: sender, inbox, role, failure, room, dir: dir_of, witness, encryption };
@@ -506,7 +510,8 @@ impl Replica {
 
 /// Runs the driver on a thread of its own, for it waits for the disk.
 fn start(thread: Thread, driver: Driver) -> io::Result<()> {
-    let (failure, hub) = (driver.failure.clone(), driver.shared.hub.clone());
+    let failure = driver.failure.clone();
+    let hub = driver.shared.hub.clone();
     let run = move || {
         // What it held is gone with it: nothing is looked at afterwards that it may have left half done.
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| thread.runtime.block_on(driver.run()))) {

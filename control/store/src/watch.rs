@@ -50,7 +50,8 @@ const NODE_FIELD: &str = "spec.nodeName";
 
 /// The nodes that a change concerns: where the object was, and where it is, if that is another one.
 fn nodes(change: &Change) -> [Option<&str>; 2] {
-    let (old, new) = (node(change.old.as_deref()), node(change.new.as_deref()));
+    let old = node(change.old.as_deref());
+    let new = node(change.new.as_deref());
     [old, new.filter(|new| Some(*new) != old)]
 }
 

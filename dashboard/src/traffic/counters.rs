@@ -160,7 +160,8 @@ pub(super) fn rates(counts: &BTreeMap<Counter, Count>, window_ms: u64) -> Tree {
 /// Interpolates within the bucket that holds the quantile. The last bucket has no upper bound, so its lower one counts.
 fn quantile_ms(counts: &BTreeMap<Counter, Count>, quantile: f64) -> Option<f64> {
     let rank = counts.get(&Counter::Within(u64::MAX)).map(|all| all.recent * quantile).filter(|rank| *rank > 0.0)?;
-    let (mut lower_ms, mut below) = (0.0, 0.0);
+    let mut lower_ms = 0.0;
+    let mut below = 0.0;
     for (counter, count) in counts {
         let Counter::Within(bound_us) = *counter else { continue };
         if bound_us == u64::MAX {

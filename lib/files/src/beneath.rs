@@ -174,7 +174,8 @@ mod tests {
     fn what_was_found_stays_whatever_takes_its_name() {
         let dir = tree();
         let root = dir.path().join("root");
-        let (file, open) = (Path::new("a/file"), Found::open(&root, Path::new("a")).unwrap());
+        let file = Path::new("a/file");
+        let open = Found::open(&root, Path::new("a")).unwrap();
         let found = Found::open(&root, file).unwrap();
         fs::rename(root.join("a"), root.join("z")).unwrap();
         symlink("../..", root.join("a")).unwrap();

@@ -93,7 +93,8 @@ pub fn sha256(path: &Path) -> io::Result<String> {
 }
 
 fn digest(mut file: File) -> io::Result<Vec<u8>> {
-    let (mut hash, mut piece) = (Sha256::new(), vec![0; PIECE_BYTES]);
+    let mut hash = Sha256::new();
+    let mut piece = vec![0; PIECE_BYTES];
     loop {
         match file.read(&mut piece)? {
             0 => return Ok(hash.finalize().to_vec()),

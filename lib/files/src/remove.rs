@@ -17,7 +17,8 @@ const SURPRISES_MAX: usize = 10_000;
 /// same time.
 pub fn remove_dir_all(path: &Path) -> io::Result<()> {
     let top = open(CWD, path)?;
-    let (mut names, mut surprises) = (0, 0);
+    let mut names = 0;
+    let mut surprises = 0;
     loop {
         let removed = match remove_level(&top, &mut names) {
             Ok(true) => continue,

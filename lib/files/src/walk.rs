@@ -164,7 +164,8 @@ mod tests {
     #[test]
     fn what_takes_the_place_of_a_directory_is_not_looked_into() {
         let dir = tempfile::tempdir().unwrap();
-        let (root, inner) = (dir.path().join("root"), dir.path().join("root/a/b"));
+        let root = dir.path().join("root");
+        let inner = dir.path().join("root/a/b");
         std::fs::create_dir_all(&inner).unwrap();
         let wanted = std::fs::metadata(&inner).unwrap().ino();
         let mut found = walk(&root);
@@ -185,7 +186,8 @@ mod tests {
                 std::fs::create_dir(dir.join("after")).unwrap();
                 dir = below;
             }
-            let (mut entries, mut seen) = (Entries::new(root.path()), std::collections::BTreeSet::new());
+            let mut entries = Entries::new(root.path());
+            let mut seen = std::collections::BTreeSet::new();
             while let Some(entry) = entries.next_entry() {
                 assert!(seen.insert(entry.unwrap().metadata().unwrap().ino()));
                 assert!(entries.open.len() <= OPEN_MAX);

@@ -201,7 +201,8 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Allocator<A> {
                 Form::Tiny => return self.0.dealloc(pointer, layout),
                 Form::Plain => return self.0.dealloc(pointer, granules(layout.size())),
                 Form::Header => {
-                    let (start, outer) = (pointer.sub(TAG_BYTES), granules(layout.size() + TAG_BYTES));
+                    let start = pointer.sub(TAG_BYTES);
+                    let outer = granules(layout.size() + TAG_BYTES);
                     if start.cast::<Tag>().read().count_locally(-(outer.size() as i64)) {
                         return self.0.dealloc(start, outer);
                     }
@@ -218,7 +219,8 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Allocator<A> {
         // SAFETY: the caller promises a block of this allocator and a valid size. The old block is subtracted last, so
         // its tag stays live. Blocks of one form have the same outer alignment and offset.
         unsafe {
-            let (old, wanted) = (Block::at(pointer, layout), Layout::from_size_align_unchecked(size, layout.align()));
+            let old = Block::at(pointer, layout);
+            let wanted = Layout::from_size_align_unchecked(size, layout.align());
             let tag = Tag::current_inline().or(old.tag);
             if Form::of(wanted, tag.is_some()) == old.form {
                 let new = allocate(wanted, tag, |outer| self.0.realloc(old.start, old.outer, outer.size()));

@@ -74,7 +74,8 @@ mod tests {
             let (near, _far) = tokio::io::duplex(1024);
             let (sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(near)).await.unwrap();
             let (mut sender, connection) = Guarded::new(sender, Box::pin(connection));
-            let (mut responses, closer) = (Vec::new(), std::thread::spawn(|| drop(connection)));
+            let mut responses = Vec::new();
+            let closer = std::thread::spawn(|| drop(connection));
             while !sender.is_closed() && responses.len() < 1000 {
                 responses.push(sender.with(|it| it.send_request(http::Request::new(String::new()))));
             }

@@ -65,7 +65,8 @@ impl Groups {
     pub fn memory_by(&self, read: &mut dyn FnMut(&Path, &str) -> Option<String>) -> Option<Memory> {
         let of = |(dir, [limit, usage, prefix]): (PathBuf, [&str; 3])| {
             let limit = read(&dir, limit)?.trim().parse().ok().filter(|limit: &u64| *limit < UNLIMITED)?;
-            let (stat, used) = (read(&dir, "memory.stat")?, read(&dir, usage)?.trim().parse::<u64>().ok()?);
+            let stat = read(&dir, "memory.stat")?;
+            let used = read(&dir, usage)?.trim().parse::<u64>().ok()?;
             let caches = ["active_file", "inactive_file", "slab_reclaimable"];
             let cached: u64 = caches.iter().filter_map(|name| field(&stat, &format!("{prefix}{name}"))).sum();
             Some(Memory { limit, available: limit.saturating_sub(used.saturating_sub(cached)) })

@@ -49,7 +49,8 @@ pub fn connect_any(addrs: &[SocketAddr]) -> BoxFuture<'_, io::Result<TcpStream>>
 pub fn in_turn(addrs: &[SocketAddr]) -> Vec<SocketAddr> {
     let first_is_v6 = addrs.first().is_some_and(SocketAddr::is_ipv6);
     let (one, other): (Vec<_>, Vec<_>) = addrs.iter().copied().partition(|addr| addr.is_ipv6() == first_is_v6);
-    let (mut one, mut other) = (one.into_iter(), other.into_iter());
+    let mut one = one.into_iter();
+    let mut other = other.into_iter();
     let mut all = Vec::with_capacity(addrs.len());
     while all.len() < addrs.len() {
         all.extend(one.next().into_iter().chain(other.next()));

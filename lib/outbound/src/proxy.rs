@@ -84,7 +84,8 @@ impl Proxy {
     /// Connects to a host through the proxy (`CONNECT`).
     pub fn tunnel<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<TcpStream>> {
         Box::pin(async move {
-            let (stream, target) = (self.connect().await?, join(host, port));
+            let stream = self.connect().await?;
+            let target = join(host, port);
             let refused = |why| io::Error::other(format!("the proxy `{}` refuses `{target}`: {why}", self.authority()));
             tunnel(stream, &target, self.authorization()).await.map_err(refused)
         })

@@ -164,7 +164,8 @@ impl Resolver {
         }
         let unanswered = || LookupError::Unanswered(name.to_owned());
         let all = async {
-            let (began, mut failed) = (Instant::now(), false);
+            let began = Instant::now();
+            let mut failed = false;
             for full in names {
                 match self.ask_both(settings, &full).await {
                     Ok(ips) if ips.is_empty() => {}
@@ -242,7 +243,8 @@ impl Resolver {
     /// Asks the C library, which may know sources beyond DNS (mDNS, LDAP), as `/etc/nsswitch.conf` says.
     async fn by_system(&self, name: &str) -> Result<Vec<IpAddr>, LookupError> {
         let ask = async {
-            let (host, turn) = ((name.to_owned(), 0), self.0.questions.wait(&self.1).await);
+            let host = (name.to_owned(), 0);
+            let turn = self.0.questions.wait(&self.1).await;
             // The thread keeps the turn, because it outlasts the timeout.
             dhow_tasks::spawn_blocking(move || (host.to_socket_addrs(), turn).0).await?
         };

@@ -61,7 +61,8 @@ impl TokenKey {
             x: URL_SAFE_NO_PAD.encode(x),
             y: URL_SAFE_NO_PAD.encode(y),
         };
-        let (signs, verifies) = (EncodingKey::from_ec_der(key.serialized_der()), DecodingKey::from_ec_der(point));
+        let signs = EncodingKey::from_ec_der(key.serialized_der());
+        let verifies = DecodingKey::from_ec_der(point);
         Ok(TokenKey { signs, verifies, public })
     }
 
@@ -151,7 +152,8 @@ mod tests {
     #[test]
     fn a_token_is_believed_by_its_key_alone() {
         let pem = crate::new_key().unwrap();
-        let (key, other) = (TokenKey::from_pem(&pem).unwrap(), TokenKey::from_pem(&crate::new_key().unwrap()).unwrap());
+        let key = TokenKey::from_pem(&pem).unwrap();
+        let other = TokenKey::from_pem(&crate::new_key().unwrap()).unwrap();
         let claims = json!({"sub": "system:serviceaccount:a:b", "exp": 1, "aud": ["x"]});
         let token = key.sign(&claims).unwrap();
         assert_eq!(part(&token, 0), json!({"alg": "ES256", "kid": key.public().id}));

@@ -62,7 +62,8 @@ pub struct ListedCertificate {
 
 /// Reads a PEM text with one or more different certificates and no other block. The error names the faulty entry.
 pub fn list_certificates(text: &str) -> Result<Vec<ListedCertificate>, String> {
-    let (mut listed, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut listed = Vec::new();
+    let mut seen = BTreeSet::new();
     for (i, block) in Pem::iter_from_buffer(text.as_bytes()).enumerate() {
         let block = block.map_err(|_| format!("entry {i} is not a valid PEM block"))?;
         if block.label != "CERTIFICATE" {
@@ -104,7 +105,8 @@ mod tests {
     #[test]
     fn a_list_has_only_different_certificates() {
         let ca = Ca::create("one", Time::from_secs(1_800_000_000)).unwrap();
-        let (cert, key) = (ca.cert_pem(), ca.key_pem().unwrap());
+        let cert = ca.cert_pem();
+        let key = ca.key_pem().unwrap();
         let listed = list_certificates(&format!("# A comment\n{cert}")).unwrap();
         assert_eq!((listed.len(), listed[0].is_ca, listed[0].pem.as_str()), (1, true, cert));
         for (text, error) in [

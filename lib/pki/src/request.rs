@@ -241,7 +241,8 @@ mod tests {
 
     #[test]
     fn a_certificate_says_what_its_request_says() {
-        let (ca, key) = (Ca::create("dhow", NOW).unwrap(), KeyPair::generate().unwrap());
+        let ca = Ca::create("dhow", NOW).unwrap();
+        let key = KeyPair::generate().unwrap();
         let request = SigningRequest::parse(request(&key).as_bytes()).unwrap();
         assert_eq!(
             (request.subject.common_name.as_str(), &*request.dns_names),

@@ -82,7 +82,8 @@ mod tests {
     #[test]
     fn only_the_same_authority_opens_a_seal_and_only_for_its_purpose() {
         let now = Time::from_secs(1_780_000_000);
-        let (ca, other) = (Ca::create("dhow", now).unwrap(), Ca::create("dhow", now).unwrap());
+        let ca = Ca::create("dhow", now).unwrap();
+        let other = Ca::create("dhow", now).unwrap();
         let sealed = ca.seal("a", b"secret").unwrap();
         assert!(!sealed.windows(6).any(|part| part == b"secret"));
         assert_ne!(sealed, ca.seal("a", b"secret").unwrap());

@@ -223,7 +223,8 @@ mod tests {
     #[test]
     fn a_certificate_that_is_over_is_let_through_and_a_strange_one_is_not() {
         let now = Time::from_secs(1_780_000_000);
-        let (ca, other) = (Ca::create("dhow", now).unwrap(), Ca::create("dhow", now).unwrap());
+        let ca = Ca::create("dhow", now).unwrap();
+        let other = Ca::create("dhow", now).unwrap();
         let verifier = TolerantOfAge { strict: client_verifier(ca.cert_pem()).unwrap() };
         let subject = Subject { common_name: "system:node:n1".into(), organizations: vec![] };
         let day_s = 24 * 3600;
@@ -251,7 +252,8 @@ mod tests {
         let ca = Ca::create("dhow", now).unwrap();
         let subject = Subject { common_name: "x".into(), organizations: vec![] };
         let issue = || ca.issue(&subject, &[], Usage::Both, now, 1000).unwrap();
-        let (first, second) = (issue(), issue());
+        let first = issue();
+        let second = issue();
         let cert = ServerCert::new(&first).unwrap();
         assert!(api_server_config(&cert, ca.cert_pem(), &["h2"]).is_ok());
         let shown = |cert: &ServerCert| cert.0.read().cert[0].to_vec();

@@ -68,7 +68,9 @@ fn response(status: &str, text: &str) -> Vec<u8> {
 fn parse(head: &str) -> Option<(Target, Option<String>)> {
     let mut lines = head.split("\r\n");
     let mut words = lines.next()?.split(' ');
-    let (method, url, version) = (words.next()?, words.next()?, words.next()?);
+    let method = words.next()?;
+    let url = words.next()?;
+    let version = words.next()?;
     if method == "CONNECT" {
         return Some((target(url, 443)?, None));
     }

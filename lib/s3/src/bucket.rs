@@ -89,7 +89,8 @@ impl Bucket {
         let endpoint = format!("{scheme}://{authority}").parse().map_err(|_| invalid())?;
         let api = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name.to_owned(), region).map_err(|_| invalid())?;
         let required = |name: &str| env(name).ok_or_else(|| Error(format!("set the environment variable {name}")));
-        let (key, secret) = (required("AWS_ACCESS_KEY_ID")?, required("AWS_SECRET_ACCESS_KEY")?);
+        let key = required("AWS_ACCESS_KEY_ID")?;
+        let secret = required("AWS_SECRET_ACCESS_KEY")?;
         let credentials = match env("AWS_SESSION_TOKEN") {
             Some(token) => Credentials::new_with_token(key, secret, token),
             None => Credentials::new(key, secret),
@@ -155,7 +156,8 @@ impl Bucket {
     /// Sends a request, and repeats it after a temporary failure.
     pub(crate) fn exchange<'a>(&'a self, sign: Sign<'a>, body: Bytes) -> BoxFuture<'a, Result<Response<Bytes>, Error>> {
         Box::pin(async move {
-            let (mut attempts, mut backoff) = (1, RETRY);
+            let mut attempts = 1;
+            let mut backoff = RETRY;
             loop {
                 let request = sign().header(CONTENT_LENGTH, body.len()).body(body.clone());
                 match self.attempt(request.map_err(|error| self.failed(error))?).await {

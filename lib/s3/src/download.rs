@@ -57,7 +57,8 @@ impl Bucket {
             return Ok(Some(Default::default()));
         }
         let response = self.successful(response)?;
-        let (etag, body) = (header(&response, ETAG).map(str::to_owned), response.body());
+        let etag = header(&response, ETAG).map(str::to_owned);
+        let body = response.body();
         let length = body.len() as u64;
         // A server may ignore the range, as some do for an empty object.
         if response.status() != StatusCode::PARTIAL_CONTENT {

@@ -19,7 +19,9 @@ impl Bucket {
     pub fn list<'a>(&'a self, prefix: &'a str, keys_max: usize) -> BoxFuture<'a, Result<Vec<String>, Error>> {
         Box::pin(async move {
             let prefix = format!("{}{prefix}", self.prefix);
-            let (mut keys, mut bytes, mut token) = (Vec::new(), 0, None);
+            let mut keys = Vec::new();
+            let mut bytes = 0;
+            let mut token = None;
             for _ in 0..PAGES_MAX {
                 let mut list = self.api.list_objects_v2(Some(&self.credentials));
                 list.with_prefix(prefix.as_str());

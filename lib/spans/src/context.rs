@@ -22,7 +22,10 @@ impl Context {
             let is_hex = part.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
             is_hex.then(|| u128::from_str_radix(part, 16).ok())?
         };
-        let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
+        let version = hex(2)?;
+        let trace = hex(32)?;
+        let span = hex(16)?;
+        let flags = hex(2)?;
         let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
         is_valid.then_some(Self { trace, span: span as u64, is_sampled: flags & 1 == 1 })
     }

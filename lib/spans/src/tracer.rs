@@ -90,7 +90,8 @@ impl Tracer {
         let chance = AtomicU64::new(getrandom::u64().unwrap_or_else(|_| now_ns()));
         // As the other samplers by ratio, so that all agree about a trace: by the lower seven bytes of its name.
         let kept_below = (ratio * (1u64 << 56) as f64) as u128;
-        let (exported, dropped) = (AtomicU64::new(0), AtomicU64::new(0));
+        let exported = AtomicU64::new(0);
+        let dropped = AtomicU64::new(0);
         Self(Some(Arc::new(Inner { queue, kept_below, chance, exported, dropped, duties: Duties::default() })))
     }
 

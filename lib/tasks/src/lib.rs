@@ -169,7 +169,8 @@ mod tests {
     async fn stop_waits_for_the_willing_and_aborts_the_late() {
         let tasks = Tasks::new("test");
         let ended = Arc::new(AtomicBool::new(false));
-        let (stop, seen) = (tasks.stop_token(), ended.clone());
+        let stop = tasks.stop_token();
+        let seen = ended.clone();
         tasks.spawn("willing", async move {
             stop.stopped().await;
             seen.store(true, Ordering::SeqCst);

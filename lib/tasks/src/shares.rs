@@ -109,7 +109,8 @@ impl Shares {
 
     /// The message for an owner that got no place. `what` names the places, in the plural.
     pub fn refusal(&self, owner: &str, what: &str) -> String {
-        let (held, places) = (self.held(owner), self.lock().places);
+        let held = self.held(owner);
+        let places = self.lock().places;
         if held == self.lock().owner_max {
             return format!("too many {what}: `{owner}` has reached its limit of {held}");
         }
@@ -125,7 +126,8 @@ impl Shares {
         if let Some(owner) = pool.take(owner, amount) {
             return (Share { pool: self.clone(), owner, amount, ticket: 0 }, None);
         }
-        let (owner, (granted, receiver)) = (Arc::from(owner), oneshot::channel());
+        let owner = Arc::from(owner);
+        let (granted, receiver) = oneshot::channel();
         pool.sequence += 1;
         let ticket = pool.sequence;
         pool.update(&owner, |account| drop(account.waiters.insert(ticket, Waiter { amount, granted })));
@@ -194,7 +196,8 @@ impl Pool {
     /// Changes an account, and keeps the free places and the line consistent with it.
     fn update<T>(&mut self, owner: &Arc<str>, change: impl FnOnce(&mut Account) -> T) -> T {
         let account = self.accounts.entry(owner.clone()).or_default();
-        let (held, was_waiting) = (account.held, self.line.remove(&account.rank()).is_some());
+        let held = account.held;
+        let was_waiting = self.line.remove(&account.rank()).is_some();
         let result = change(account);
         self.free = self.free + held - account.held;
         if !was_waiting || held != account.held {
@@ -271,7 +274,8 @@ mod tests {
     #[test]
     fn a_cap_keeps_a_place_for_others() {
         let pool = Shares::capped(2, 1);
-        let (first, mut second) = (pool.take("a"), queued(&pool, "a", 1));
+        let first = pool.take("a");
+        let mut second = queued(&pool, "a", 1);
         assert!(pool.take("b").is_some() && poll(&mut second).is_none());
         assert_eq!(pool.refusal("a", "jobs"), "too many jobs: `a` has reached its limit of 1");
         drop(first);

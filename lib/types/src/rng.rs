@@ -41,8 +41,10 @@ impl Rng {
 
     /// A random (version 4) UUID in the form of `metadata.uid`.
     pub fn uuid(&mut self) -> String {
-        let (a, b) = (self.next_u64(), self.next_u64());
-        let (a, b) = (a & !0xf000 | 0x4000, b & !(0b11 << 62) | 0b10 << 62);
+        let a = self.next_u64();
+        let b = self.next_u64();
+        let a = a & !0xf000 | 0x4000;
+        let b = b & !(0b11 << 62) | 0b10 << 62;
         let mut text = String::with_capacity(36);
         for digit in 0..32 {
             if matches!(digit, 8 | 12 | 16 | 20) {
@@ -61,7 +63,8 @@ mod tests {
 
     #[test]
     fn equal_seeds_give_equal_runs() {
-        let (mut a, mut b) = (Rng::new(7), Rng::new(7));
+        let mut a = Rng::new(7);
+        let mut b = Rng::new(7);
         assert!((0..100).all(|_| a.next_u64() == b.next_u64()));
         assert_ne!(Rng::new(7).next_u64(), Rng::new(8).next_u64());
     }

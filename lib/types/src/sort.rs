@@ -70,7 +70,8 @@ mod tests {
         for len in 0..=6_u32 {
             for digits in 0..len.pow(len) {
                 let mut actual: Vec<_> = (0..len).map(|at| (digits / len.pow(at) % len, at)).collect();
-                let (mut cached, mut expected) = (actual.clone(), actual.clone());
+                let mut cached = actual.clone();
+                let mut expected = actual.clone();
                 cached.cold_sort_by_cached_key(|(key, _)| *key);
                 actual.cold_sort_by_key(|(key, _)| *key);
                 expected.sort_by_key(|(key, _)| *key);

@@ -98,7 +98,9 @@ mod tests {
     #[tokio::test]
     async fn all_that_is_given_runs_and_is_waited_for() {
         let crew = InlineExecutor::default();
-        let (before, inside, nested) = (oneshot::channel(), oneshot::channel(), oneshot::channel());
+        let before = oneshot::channel();
+        let inside = oneshot::channel();
+        let nested = oneshot::channel();
         crew.execute(async move { before.0.send("before").unwrap() });
         let giver = crew.clone();
         let driven = crew.driving(async move {

@@ -301,7 +301,8 @@ mod tests {
     #[tokio::test]
     async fn a_writer_in_a_crew_is_woken_when_all_has_left() {
         let (near, mut far) = tokio::io::duplex(1000);
-        let (gather, crew) = (Gather::new(near), InlineExecutor::default());
+        let gather = Gather::new(near);
+        let crew = InlineExecutor::default();
         let mut writer = gather.clone();
         crew.execute(async move {
             writer.write_all(&vec![1; 3 * KEPT_BYTES_MAX]).await.unwrap();

@@ -52,8 +52,8 @@ impl AccessLog {
         let file = (path != Path::new("-")).then(|| open(path)).transpose()?;
         #[expect(clippy::disallowed_methods, reason = "each line holds a share")]
         let (lines, queued) = sync_channel(QUEUED_MAX);
-        let (dropped, writer) =
-            (Arc::<AtomicU64>::default(), Writer { path: path.to_owned(), file, bytes_max: FILE_BYTES_MAX });
+        let dropped = Arc::<AtomicU64>::default();
+        let writer = Writer { path: path.to_owned(), file, bytes_max: FILE_BYTES_MAX };
         let counter = dropped.clone();
         let duties = Duties::default();
         let failures = duties.clone();

@@ -98,7 +98,8 @@ impl ErrorCounts {
             return;
         }
         let first = ProxyError { route: Some(route.clone()), service: None, status: None, reason: Bytes::new() };
-        let (namespace, now) = (Some(route.namespace.clone()), now());
+        let namespace = Some(route.namespace.clone());
+        let now = now();
         let mut all = self.by_namespace.lock();
         let Some(counters) = all.get_mut(&namespace) else { return };
         for (error, counter) in counters.range_mut(&first..).take_while(|(error, _)| error.route == first.route) {
@@ -156,11 +157,13 @@ mod tests {
             (500, None, ("r", "api"), 20, Some((1, 20))),
             (401, None, ("r", "web"), 20, None),
         ] {
-            let (counts, own) = (ErrorCounts::default(), Some(ObjectName::new("a", "r")));
+            let counts = ErrorCounts::default();
+            let own = Some(ObjectName::new("a", "r"));
             let service = failed_to.map(|name| ServiceId::new("a", name));
             let error = ProxyError { route: own, service, status: Some(status), reason: Bytes::new() };
             counts.count(error, Time::from_secs(0));
-            let (route, service) = (ObjectName::new("a", route), ServiceId::new("a", passed_to));
+            let route = ObjectName::new("a", route);
+            let service = ServiceId::new("a", passed_to);
             (0..seconds).for_each(|second| counts.count_passed(&route, &service, || Time::from_secs(second)));
             assert_eq!(counts.read()[0].recent.map(|it| (it.failed, it.succeeded)), expected, "{route} {service}");
         }

@@ -288,7 +288,8 @@ impl Opened {
 impl Keeper {
     async fn run(mut self, mut stopped: watch::Receiver<bool>) {
         let mut changes = self.switch.changes();
-        let (mut sweep, configured_ips) = (Instant::now() + SWEEP, self.config.ips);
+        let mut sweep = Instant::now() + SWEEP;
+        let configured_ips = self.config.ips;
         loop {
             changes.borrow_and_update();
             let routes = self.wanted.borrow_and_update().clone();
@@ -468,8 +469,10 @@ impl Keeper {
             None => self.handshakes.insert(Arc::new(Handshakes::new()?)).clone(),
         };
         #[expect(clippy::disallowed_methods, reason = "it carries no messages")]
-        let (leave, (closes, closed)) = (watch::Sender::new(false), mpsc::channel(1));
-        let (weak, tasks) = (closes.downgrade(), Vec::new());
+        let (closes, closed) = mpsc::channel(1);
+        let leave = watch::Sender::new(false);
+        let weak = closes.downgrade();
+        let tasks = Vec::new();
         let mut opened =
             Opened { ips, real, tls, leave, closed, closes: weak, is_told: false, tasks, leases: Vec::new() };
         self.serve(port, &mut opened, listener, closes);

@@ -190,8 +190,11 @@ impl Peer {
 
     /// The same endpoint without its connections, for the requests of a Pod.
     pub(crate) fn for_pod(&self, pod: PodNet, protocol: Protocol) -> Self {
-        let (free, shared) = (ArrayQueue::new(POD_FREE_MAX), ArrayQueue::new(POD_FREE_MAX));
-        let (namespace, tls, mark) = (self.namespace.clone(), self.tls.clone(), self.mark.clone());
+        let free = ArrayQueue::new(POD_FREE_MAX);
+        let shared = ArrayQueue::new(POD_FREE_MAX);
+        let namespace = self.namespace.clone();
+        let tls = self.tls.clone();
+        let mark = self.mark.clone();
         Self {
             addr: self.addr,
             protocol,
@@ -373,7 +376,8 @@ async fn in_time<T>(
     progress: Option<Arc<Progress>>,
     times: AttemptTimeouts,
 ) -> Result<T, UpstreamError> {
-    let (mut sent, mut until) = (pin!(sent), Instant::now() + times.head);
+    let mut sent = pin!(sent);
+    let mut until = Instant::now() + times.head;
     loop {
         if let Ok(answer) = timeout_at(until, &mut sent).await {
             return Ok(answer);

@@ -104,7 +104,8 @@ mod tests {
         while let Some((channel, bytes)) = read_frame(&mut reader).await.unwrap() {
             got.push((channel, bytes.len()));
         }
-        let (full, rest) = (FRAME_BYTES_MAX, 1);
+        let full = FRAME_BYTES_MAX;
+        let rest = 1;
         let expected = [
             (Channel::Stdin, 2),
             (Channel::Close, 1),

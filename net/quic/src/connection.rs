@@ -152,7 +152,8 @@ impl Connection {
     pub async fn open(&self, header: &StreamHeader) -> Result<BiStream, QuicError> {
         let opened = tokio::time::timeout(OPEN, self.0.connection.open_bi()).await;
         let (send, recv) = opened.map_err(|_| QuicError::TimedOut)?.map_err(lost)?;
-        let (recv, driver) = (self.0.readers.add(recv), self.0.driver.clone());
+        let recv = self.0.readers.add(recv);
+        let driver = self.0.driver.clone();
         let mut stream = BiStream {
             send,
             recv,
@@ -182,12 +183,14 @@ impl Connection {
     pub async fn opened(&self) -> Result<Opened, QuicError> {
         let (send, recv) = self.0.connection.accept_bi().await.map_err(lost)?;
         let count = Count::new(&self.0.accepted);
-        let (live, allowed) = (self.0.accepted.load(Ordering::Relaxed), self.0.allowed.load(Ordering::Relaxed));
+        let live = self.0.accepted.load(Ordering::Relaxed);
+        let allowed = self.0.allowed.load(Ordering::Relaxed);
         if live >= allowed / 4 * 3 && allowed < STREAMS_MAX {
             self.0.allowed.store(allowed * 2, Ordering::Relaxed);
             self.0.connection.set_max_concurrent_bi_streams((allowed * 2).into());
         }
-        let (recv, driver) = (self.0.readers.add(recv), self.0.driver.clone());
+        let recv = self.0.readers.add(recv);
+        let driver = self.0.driver.clone();
         Ok(Opened(BiStream {
             send,
             recv,

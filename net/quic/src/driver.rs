@@ -277,7 +277,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_link_without_pods_is_polled_only_by_its_own_task() {
-        let ((control, mut of_control), (pods, of_pods)) = (driver().await, driver().await);
+        let (control, mut of_control) = driver().await;
+        let (pods, of_pods) = driver().await;
         pods.share();
         run_here(|| [control, pods].into_iter().for_each(Wake::wake));
         assert_eq!((of_control.len(), of_pods.len()), (0, 1));

@@ -142,7 +142,8 @@ impl Endpoint {
         let addr = socket.local_addr().unwrap_or(SocketAddr::from(([0, 0, 0, 0], 0)));
         let open = || -> io::Result<(quinn::Endpoint, Arc<Socket>)> {
             let socket = Arc::new(Socket::new(host_socket(socket)?)?);
-            let (server, runtime) = (Some(server), Arc::new(BatchingRuntime));
+            let server = Some(server);
+            let runtime = Arc::new(BatchingRuntime);
             let (endpoint, driver) =
                 with_driver(|| quinn::Endpoint::new_with_abstract_socket(config, server, socket.clone(), runtime));
             driver.inspect(|driver| driver.share());
@@ -204,8 +205,8 @@ impl Endpoint {
 
     /// Shows another certificate from now on. Connections that exist go on with the old one.
     pub fn renew(&self, tls: &Tls) -> Result<(), QuicError> {
-        let (server, client) =
-            (server_config(tls, self.site_peers(), &self.0.accepting)?, Arc::new(tls.client(self.site_peers())?));
+        let server = server_config(tls, self.site_peers(), &self.0.accepting)?;
+        let client = Arc::new(tls.client(self.site_peers())?);
         self.0.endpoint.set_server_config(Some(server));
         *self.0.client.write() = client;
         Ok(())
@@ -248,7 +249,8 @@ impl Endpoint {
         server_name: &str,
         timing: Timing,
     ) -> Result<(Connection, Tunnel), QuicError> {
-        let (entry, mut task) = (self.socket().tunnels().add(peer), JoinSet::new());
+        let entry = self.socket().tunnels().add(peer);
+        let mut task = JoinSet::new();
         let addr = entry.addr;
         task.spawn(boxed(entry.carry(stream)));
         let dialed = tokio::select! {

@@ -460,7 +460,8 @@ impl Remote for Way {
         from: SocketAddr,
         to: SocketAddr,
     ) -> BoxFuture<Result<Box<dyn Duplex>, NetError>> {
-        let (inner, node) = (self.0.upgrade(), node.clone());
+        let inner = self.0.upgrade();
+        let node = node.clone();
         Box::pin(async move {
             let inner = inner.ok_or(NetError::HostUnreachable)?;
             // The connections of the proxy and of node ports have no Pod on this node.
@@ -486,7 +487,8 @@ impl Remote for Way {
         // Clients outside the cluster have one share together.
         let namespace = inner.switch.local_namespace_at(from.ip()).unwrap_or_default();
         if let Some(permit) = inner.slow_datagrams.take(&namespace) {
-            let (sender, node) = (inner.clone(), node.clone());
+            let sender = inner.clone();
+            let node = node.clone();
             inner.spawn(async move {
                 sender.send_slowly(node, from, to, payload).await;
                 drop(permit);
@@ -495,7 +497,8 @@ impl Remote for Way {
     }
 
     fn identify(&self, node: &NodeName, ip: IpAddr) -> BoxFuture<Option<Workload>> {
-        let (inner, node) = (self.0.upgrade(), node.clone());
+        let inner = self.0.upgrade();
+        let node = node.clone();
         Box::pin(async move { inner?.identify(node, ip).await })
     }
 

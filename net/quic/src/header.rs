@@ -236,7 +236,8 @@ pub(crate) fn encode_datagram(from: SocketAddr, to: SocketAddr, payload: &[u8]) 
 
 /// The parts of a datagram between pods.
 pub(crate) fn decode_datagram(mut whole: Bytes) -> Result<(SocketAddr, SocketAddr, Bytes), QuicError> {
-    let (from, to) = (get_addr(&mut whole)?, get_addr(&mut whole)?);
+    let from = get_addr(&mut whole)?;
+    let to = get_addr(&mut whole)?;
     Ok((from, to, whole))
 }
 
@@ -272,7 +273,8 @@ mod tests {
 
     #[test]
     fn headers_survive_the_wire() {
-        let (v4, v6): (SocketAddr, SocketAddr) = ("10.64.0.2:80".parse().unwrap(), "[fd00::7]:65535".parse().unwrap());
+        let v4: SocketAddr = "10.64.0.2:80".parse().unwrap();
+        let v6: SocketAddr = "[fd00::7]:65535".parse().unwrap();
         for header in [
             StreamHeader::Tcp { from: v4, to: v6 },
             StreamHeader::Udp { from: v6, to: v4 },

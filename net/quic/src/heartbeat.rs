@@ -55,7 +55,8 @@ impl Connection {
     /// Waits until the link has survived an outage or a change of this side's address, counted from this call. A TCP
     /// connection over the same network may not have.
     pub fn interruption(&self) -> impl Future<Output = ()> + Send + '_ {
-        let (lost, challenges) = (self.lost(), self.path_challenges());
+        let lost = self.lost();
+        let challenges = self.path_challenges();
         async move {
             while self.lost() < lost + OUTAGE_PACKETS && self.path_challenges() == challenges {
                 tokio::time::sleep(LOOK_EVERY).await;
@@ -72,7 +73,8 @@ mod tests {
 
     /// Returns the endpoints of a node and a control node, and their ends of a link.
     async fn quiet_link() -> ([Endpoint; 2], [Connection; 2]) {
-        let (tls, runtime) = (identity(), tokio::runtime::Handle::current());
+        let tls = identity();
+        let runtime = tokio::runtime::Handle::current();
         let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         let control = Endpoint::on(socket, &tls, move |_| runtime.clone()).unwrap();
         let node = Endpoint::bind("127.0.0.1:0".parse().unwrap(), &tls).unwrap();
@@ -99,8 +101,10 @@ mod tests {
     async fn neither_end_of_a_quiet_link_sends_keep_alives() {
         let (_endpoints, [here, there]) = quiet_link().await;
         // The silence starts after the end of the handshake, and must outlast the keep-alive of other links.
-        let (started, received) = (tokio::time::Instant::now(), || (here.received(), there.received()));
-        let (mut count, mut silent_since) = (received(), started);
+        let started = tokio::time::Instant::now();
+        let received = || (here.received(), there.received());
+        let mut count = received();
+        let mut silent_since = started;
         while silent_since.elapsed() < Duration::from_secs(6) {
             assert!(silent_since - started < Duration::from_secs(12), "the link never fell silent");
             tokio::time::sleep(Duration::from_millis(50)).await;

@@ -85,7 +85,8 @@ impl HostSocket {
 
     /// Notes that a worker has sent what its tasks wrote, and grants its runtime a lease after a streak.
     fn note_send(&self, runtime: Handle) {
-        let (now, mut streak) = (std::time::Instant::now(), self.streak.lock());
+        let now = std::time::Instant::now();
+        let mut streak = self.streak.lock();
         let sends =
             streak.filter(|streak| now < streak.last + LEASE).map_or(1, |streak| streak.sends.saturating_add(1));
         *streak = Some(Streak { sends, last: now });
@@ -125,7 +126,8 @@ fn register(socket: Arc<UdpSocket>, interest: Interest) -> io::Result<AsyncFd<Ar
 
 /// Grants a lease and ends it. This task runs in the endpoint's runtime, so it does not depend on the holder.
 async fn lend(socket: Weak<HostSocket>, holder: Handle) {
-    let (mut tasks, (started, task)) = (JoinSet::new(), tokio::sync::oneshot::channel());
+    let mut tasks = JoinSet::new();
+    let (started, task) = tokio::sync::oneshot::channel();
     tasks.spawn_on(receive(socket.clone(), started), &holder);
     // The task starts only when a worker is free, and never if the holder has shut down.
     let lease = task.await.ok().map(|task| Lease { task, has_received: false });
@@ -258,7 +260,8 @@ mod tests {
 
     /// Receives as quinn's endpoint does, and returns the first byte of each packet.
     fn start_endpoint(socket: Arc<HostSocket>) -> UnboundedReceiver<u8> {
-        let ((received, packets), home) = (unbounded_channel(), socket.home.clone());
+        let (received, packets) = unbounded_channel();
+        let home = socket.home.clone();
         let endpoint = poll_fn(move |cx| {
             loop {
                 let mut buffer = [0];
@@ -274,7 +277,8 @@ mod tests {
     fn the_endpoint_receives_again_when_the_holder_is_busy_or_gone() {
         for is_gone in [false, true] {
             let (home, socket, holder) = set_up();
-            let (mut packets, peer) = (start_endpoint(socket.clone()), UdpSocket::bind("127.0.0.1:0").unwrap());
+            let mut packets = start_endpoint(socket.clone());
+            let peer = UdpSocket::bind("127.0.0.1:0").unwrap();
             let mut pass = |byte: u8, runtime: &Runtime| {
                 peer.send_to(&[byte], socket.local_addr().unwrap()).unwrap();
                 let packet =

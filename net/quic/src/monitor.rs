@@ -20,7 +20,9 @@ const LOSS_WINDOWS: u32 = 3;
 impl Connection {
     /// Waits until something that this side has sent stays unacknowledged for about six seconds.
     pub async fn until_silent(&self) {
-        let (mut sent, mut answers, mut missed) = (self.sent_requests(), self.delivery_mark(), 0);
+        let mut sent = self.sent_requests();
+        let mut answers = self.delivery_mark();
+        let mut missed = 0;
         while missed < MISSED.1 {
             sleep(LOOK_EVERY).await;
             let has_sent = std::mem::replace(&mut sent, self.sent_requests()) != sent;
@@ -71,7 +73,8 @@ struct Loss {
 
 impl Loss {
     fn look(&mut self, now: (u64, u64), is_lossy: bool) -> Option<u64> {
-        let (sent, lost) = (now.0.saturating_sub(self.start.0), now.1.saturating_sub(self.start.1));
+        let sent = now.0.saturating_sub(self.start.0);
+        let lost = now.1.saturating_sub(self.start.1);
         if sent < LOSS_WINDOW.1 {
             return None;
         }
@@ -103,7 +106,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_link_is_silent_while_only_the_peers_packets_arrive() {
-        let (tls, is_cut) = (identity(), std::cell::Cell::new(false));
+        let tls = identity();
+        let is_cut = std::cell::Cell::new(false);
         let [a, b] = [(); 2].map(|()| Endpoint::bind("127.0.0.1:0".parse().unwrap(), &tls).unwrap());
         #[allow(clippy::disallowed_methods, reason = "it is not a socket of a node")]
         let router = tokio::net::UdpSocket::bind("127.0.0.1:0").await.unwrap();
@@ -119,7 +123,8 @@ mod tests {
         };
         let check = async {
             let (here, there) = tokio::join!(a.connect(router.local_addr().unwrap(), "n"), b.accept());
-            let (here, there) = (here.unwrap(), there.unwrap());
+            let here = here.unwrap();
+            let there = there.unwrap();
             let talk = async {
                 loop {
                     here.ping();
@@ -151,7 +156,9 @@ mod tests {
         let tls = identity();
         let [a, b] = [(); 2].map(|()| Endpoint::bind("127.0.0.1:0".parse().unwrap(), &tls).unwrap());
         let (here, there) = tokio::join!(a.connect(b.local_addr(), "n"), b.accept());
-        let (here, there, at) = (here.unwrap(), there.unwrap(), a.local_addr());
+        let here = here.unwrap();
+        let there = there.unwrap();
+        let at = a.local_addr();
         let uses = || [here.take_use(), there.take_use()];
         for (header, is_use) in
             [(StreamHeader::Tcp { from: at, to: at }, true), (StreamHeader::Changed { ip: at.ip() }, false)]

@@ -171,13 +171,14 @@ mod tests {
             let subject = Subject { common_name: name.to_owned(), organizations: Vec::new() };
             let cert_pem = signer.sign_csr(&csr, &subject, &[], Usage::Both, issued, 1).unwrap();
             let tls = Tls { ca_pem: ca.cert_pem().to_owned(), cert_pem, key_pem: key_pem.clone() };
-            let (roots, provider) =
-                (Arc::new(tls.roots().unwrap()), Arc::new(rustls::crypto::ring::default_provider()));
+            let roots = Arc::new(tls.roots().unwrap());
+            let provider = Arc::new(rustls::crypto::ring::default_provider());
             let callers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().unwrap();
             let servers = WebPkiServerVerifier::builder_with_provider(roots, provider).build().unwrap();
-            let (callers, servers) = (CallerVerifier(callers, peers.clone()), NodeVerifier(servers, peers));
-            let (cert, node) =
-                (tls.chain().unwrap().remove(0), ServerName::try_from(&name[NODE_PREFIX.len()..]).unwrap());
+            let callers = CallerVerifier(callers, peers.clone());
+            let servers = NodeVerifier(servers, peers);
+            let cert = tls.chain().unwrap().remove(0);
+            let node = ServerName::try_from(&name[NODE_PREFIX.len()..]).unwrap();
             let times = [5, 1_780_000_000, 4_000_000_000].map(|at| UnixTime::since_unix_epoch(Duration::from_secs(at)));
             let row = format!("{name} {own_site:?} {known_key}");
             assert_eq!(times.map(|now| callers.verify_client_cert(&cert, &[], now).is_ok()), expected, "{row}");

@@ -190,7 +190,8 @@ mod tests {
         let server = control.clone();
         let served = tokio::spawn(async move { server.serve_tunnel(far, PEER).await });
         let (here, there) = tokio::join!(node.connect_through(near, PEER, "n", Timing::Usual), control.accept());
-        let ((here, tunnel), there) = (here.unwrap(), there.unwrap());
+        let (here, tunnel) = here.unwrap();
+        let there = there.unwrap();
         assert_eq!((there.is_tunneled(), there.is_relayed(), there.remote_addr()), (true, false, PEER));
 
         let sent = vec![7; 2 * UNSENT_BYTES_MAX];
@@ -221,7 +222,8 @@ mod tests {
 
     #[test]
     fn a_stalled_stream_queues_a_bounded_amount() {
-        let (tunnels, contents) = (Tunnels::new(), [0; 1000]);
+        let tunnels = Tunnels::new();
+        let contents = [0; 1000];
         let entry = tunnels.add(PEER);
         let packet =
             Transmit { destination: entry.addr, ecn: None, contents: &contents, segment_size: None, src_ip: None };

@@ -128,7 +128,8 @@ fn victims<T>(mut stalled: Vec<(String, u32, T)>, allowed: usize) -> impl Iterat
     let excess = stalled.len().saturating_sub(allowed);
     // A stream's rank is the number of its owner's streams that have stalled no longer.
     stalled.cold_sort_by_key(|(_, still, _)| *still);
-    let (mut counts, mut ranked) = (BTreeMap::<String, usize>::new(), Vec::new());
+    let mut counts = BTreeMap::<String, usize>::new();
+    let mut ranked = Vec::new();
     for stream in stalled {
         let count = counts.entry(stream.0.clone()).or_default();
         *count += 1;
@@ -249,10 +250,13 @@ pub(crate) mod tests {
     async fn only_the_oldest_stalled_streams_are_reset() {
         let tls = identity();
         let any = "127.0.0.1:0".parse().unwrap();
-        let (a, b) = (Endpoint::bind(any, &tls).unwrap(), Endpoint::bind(any, &tls).unwrap());
+        let a = Endpoint::bind(any, &tls).unwrap();
+        let b = Endpoint::bind(any, &tls).unwrap();
         let (here, there) = tokio::join!(a.connect(b.local_addr(), "n"), b.accept());
-        let (here, there) = (here.unwrap(), there.unwrap());
-        let (mut sent, mut received): (Vec<BiStream>, Vec<BiStream>) = (Vec::new(), Vec::new());
+        let here = here.unwrap();
+        let there = there.unwrap();
+        let mut sent: Vec<BiStream> = Vec::new();
+        let mut received: Vec<BiStream> = Vec::new();
         for len in [HARMLESS_BYTES + 1, HARMLESS_BYTES + 1, HARMLESS_BYTES] {
             let mut stream = here.open(&StreamHeader::Kubelet).await.unwrap();
             stream.write_all(b"a").await.unwrap();

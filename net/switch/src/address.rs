@@ -63,7 +63,8 @@ impl Switch {
     }
 
     pub(crate) fn is_own_address(&self, ip: IpAddr) -> bool {
-        let (own, tables) = (self.node_ip(), self.tables());
+        let own = self.node_ip();
+        let tables = self.tables();
         // Until a control node has heard of a change, the Node lists an address that another machine may have now.
         ip == own || (tables.is_own_address(ip) && (ip.is_ipv4() != own.is_ipv4() || tables.is_own_address(own)))
     }

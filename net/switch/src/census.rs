@@ -99,7 +99,8 @@ impl Switch {
 
     /// Counts the kernel's buffers of a socket for `owner`, and `bytes` that the caller holds for it.
     pub fn count_socket(&self, socket: &impl AsRawFd, owner: &str, bytes: usize) -> CountedSocket {
-        let (census, socket) = (self.census().clone(), WeakSocket::new(socket.as_raw_fd()));
+        let census = self.census().clone();
+        let socket = WeakSocket::new(socket.as_raw_fd());
         let counted = CountedSocket { census, socket, gauge: BufferGauge::default() };
         counted.gauge.add(bytes);
         if let Some(socket) = socket {
@@ -179,7 +180,8 @@ impl Census {
             while self.list.lock().entries.len() < MEASURED_MIN {
                 self.crowded.notified().await;
             }
-            let (census, began) = (self.clone(), Instant::now());
+            let census = self.clone();
+            let began = Instant::now();
             if let Err(error) = dhow_tasks::spawn_blocking(move || census.pass()).await {
                 tracing::error!(%error, "measuring connection buffers failed");
             }
@@ -208,7 +210,9 @@ impl Census {
         {
             list.warned = Some(Instant::now());
             drop(list);
-            let (owner, connections, limit_mib) = (sizes[*first].0, resets.len(), budget >> 20);
+            let owner = sizes[*first].0;
+            let connections = resets.len();
+            let limit_mib = budget >> 20;
             tracing::warn!(owner, connections, limit_mib, "reset connections: their buffers exceed the node's limit");
         }
     }

@@ -91,7 +91,8 @@ impl Pool {
         // One request could otherwise take all that is free.
         let take = || self.shares.take_many(owner, count).filter(|_| count == 1 || self.shares.take(owner).is_some());
         take().or_else(|| {
-            let (mut state, now) = (self.state.lock(), Instant::now());
+            let mut state = self.state.lock();
+            let now = Instant::now();
             state.sweep_if_due(now);
             let share = take();
             if share.is_none() && state.warned.is_none_or(|at| at + WARN_EVERY <= now) {
@@ -152,7 +153,8 @@ mod tests {
 
     #[test]
     fn a_file_counts_until_it_is_closed() {
-        let (pool, open) = (Pool::new(100), || Arc::new(File::open("/dev/null").unwrap()));
+        let pool = Pool::new(100);
+        let open = || Arc::new(File::open("/dev/null").unwrap());
         assert!(pool.take("a", 100).is_none());
         let kept = open();
         (0..74).for_each(|_| pool.hold(pool.take("a", 1).unwrap(), &kept));

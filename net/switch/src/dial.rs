@@ -115,8 +115,12 @@ impl Dial {
 
     fn new(switch: &Switch, source: Option<&Arc<Pod>>, to: SocketAddr, caller: Caller, way: Way) -> Dial {
         let Caller { client, origin } = caller;
-        let (switch, source, begun) = (switch.clone(), source.cloned(), switch.now());
-        let (tried, avoided, vigil) = (Vec::new(), Vec::new(), ServiceWatch::default());
+        let switch = switch.clone();
+        let source = source.cloned();
+        let begun = switch.now();
+        let tried = Vec::new();
+        let avoided = Vec::new();
+        let vigil = ServiceWatch::default();
         let failure = NetError::Refused;
         Dial { switch, source, to, client, origin, way, begun, tried, avoided, cost: 0, failure, vigil }
     }
@@ -269,7 +273,8 @@ impl Dial {
         if matches!(hop.target, Target::Node(_) | Target::Outside) {
             return Tried::Elsewhere(hop);
         }
-        let (load, version) = (hop.load.take(), self.switch.policy_version());
+        let load = hop.load.take();
+        let version = self.switch.policy_version();
         let made = self.admit(&hop).and_then(|()| connect());
         match made.and_then(|stream| caller_of(self.source.as_ref(), stream, load, addr)) {
             // A policy has come in between, when the connection was not there to be looked at.
@@ -401,7 +406,8 @@ impl Waiting {
                     }
                 },
             };
-            let (addr, load) = (elsewhere.addr, elsewhere.load.take());
+            let addr = elsewhere.addr;
+            let load = elsewhere.load.take();
             let version = dial.switch.policy_version();
             match dial.reach(&elsewhere, from).await.and_then(|reached| dial.join(reached, load, from, addr)) {
                 // The policies may have changed since they were asked, when the connection was not there to be looked at.

@@ -181,7 +181,8 @@ impl Keeper {
             self.follow_address().await;
             self.close_lost().await;
             self.adjust();
-            let (has_both, has_fronts) = (self.open_second(), self.adjust_fronts());
+            let has_both = self.open_second();
+            let has_fronts = self.adjust_fronts();
             tokio::select! {
                 _ = stopped.changed() => break,
                 Some(request) = self.requests.recv() => self.vacate(request).await,
@@ -214,8 +215,10 @@ impl Keeper {
 
     /// Closes the sockets that Services no longer want or have lost, and wakes those who wait for them.
     async fn close_lost(&mut self) {
-        let (switch, mut lost) = (self.switch.clone(), Vec::new());
-        let (ports, fronts) = (switch.node_ports(), switch.outside_fronts());
+        let switch = self.switch.clone();
+        let mut lost = Vec::new();
+        let ports = switch.node_ports();
+        let fronts = switch.outside_fronts();
         for (port, (real, mut sockets)) in std::mem::take(&mut self.open) {
             if ports.binary_search(&port).is_ok() && sockets.iter_mut().all(|socket| socket.lease.renew(&switch)) {
                 self.open.insert(port, (real, sockets));
@@ -350,7 +353,8 @@ impl Keeper {
     }
 
     fn serve_on(&mut self, port: NodePort, addr: SocketAddr) -> io::Result<Socket> {
-        let (switch, number) = (self.switch.clone(), port.number);
+        let switch = self.switch.clone();
+        let number = port.number;
         let register = || (addr.port() != number).then(|| Registration::new(&switch, port, addr));
         let frontend = Frontend { address: None, port: number, proto: port.proto };
         let request = SocketRequest { server: Server::Services, frontend, socket: addr };

@@ -303,7 +303,8 @@ impl Pod {
 
     /// Passes the server's end of a connection to the listener on its local address.
     pub(crate) fn offer(self: &Arc<Self>, switch: &Switch, callee: Stream) -> Result<(), NetError> {
-        let (from, to) = (callee.peer_addr(), callee.local_addr());
+        let from = callee.peer_addr();
+        let to = callee.local_addr();
         let queue = self.queue((!switch.is_own_request(from)).then_some(from), to)?;
         let registration = self.register(callee.breaker(), Contact::from(from.ip(), to.port(), Proto::Tcp))?;
         let callee = callee.with_registration(registration);
@@ -497,7 +498,8 @@ impl PodNet {
 
     /// Whether an incoming connection is neither the node's own nor the Pod's, such as that of a probe's command.
     fn is_from_client(&self, stream: &Stream) -> bool {
-        let (from, to) = (stream.peer_addr().ip(), stream.local_addr().ip());
+        let from = stream.peer_addr().ip();
+        let to = stream.local_addr().ip();
         let is_own = self.pod.identity.ips.has(from) || (from.is_loopback() && to.is_loopback());
         !(self.is_from_node(stream) || (is_own && stream.is_in_memory()))
     }

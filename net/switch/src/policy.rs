@@ -217,7 +217,8 @@ impl Switch {
     /// Any pod of another node may have changed unheard: all are asked about anew.
     pub fn forget_far_workloads(&self, node: &NodeName) {
         {
-            let (tables, mut far) = (self.tables(), self.known().far.lock());
+            let tables = self.tables();
+            let mut far = self.known().far.lock();
             let before = far.len();
             far.retain(|ip, _| tables.node_of(*ip) != Some(node));
             if far.len() == before {
@@ -268,7 +269,8 @@ impl Switch {
     /// Counts traffic that the policies of a Pod denied.
     fn count_denial(&self, pod: &Pod, contact: &Contact) {
         let name = |workload: Arc<Workload>| (workload.namespace.clone(), workload.name.clone());
-        let (own, peer) = (name(pod.workload()), name(self.workload_in_metrics(contact.peer, contact.is_outside)));
+        let own = name(pod.workload());
+        let peer = name(self.workload_in_metrics(contact.peer, contact.is_outside));
         let (source, destination) = match contact.direction {
             Direction::Egress => (own, peer),
             Direction::Ingress => (peer, own),
@@ -366,7 +368,9 @@ impl Switch {
         if [Direction::Ingress, Direction::Egress].iter().all(|way| self.guard(&workload, *way).is_none()) {
             return Verdict::Allowed;
         }
-        let (pair, version, now) = ((own, peer), self.policy_version(), self.now());
+        let pair = (own, peer);
+        let version = self.policy_version();
+        let now = self.now();
         let standing = pod.conversations().heard(now, pair, version);
         let began = match standing {
             ConversationState::Allowed => return Verdict::Allowed,
@@ -429,7 +433,8 @@ impl Switch {
     ) -> Result<SocketAddr, NetError> {
         // The other node lets trusted nodes' addresses pass, and does not see the clients of an untrusted node. Such
         // clients are judged here.
-        let (is_inside, is_node) = (self.may_be_inside(client.ip()), self.tables().is_node(client.ip()));
+        let is_inside = self.may_be_inside(client.ip());
+        let is_node = self.tables().is_node(client.ip());
         if !is_inside && !is_node && self.tables().is_trusted(self.node()) {
             return Ok(client);
         }
@@ -477,7 +482,8 @@ impl Switch {
     pub(crate) fn may_resolve(&self, pod: &Pod, name: &str) -> bool {
         let workload = pod.workload();
         let Some(guard) = self.guard(&workload, Direction::Egress) else { return true };
-        let (dns, plain) = (pod.dns(), name.trim_end_matches('.').to_ascii_lowercase());
+        let dns = pod.dns();
+        let plain = name.trim_end_matches('.').to_ascii_lowercase();
         // Names below it carry a word. Only where the tables answer for them does that not leave the node.
         let is_own = plain == "localhost" || (plain.ends_with(".localhost") && dns.knows_cluster(self));
         if is_own || guard.allows_name(name) || name.parse::<IpAddr>().is_ok() {
@@ -690,8 +696,11 @@ mod tests {
             switch.apply(Update::node(&json!({"metadata": {"name": node}, "spec": {"podCIDR": range}})).unwrap());
         }
         let pods = [2, 3].map(|last| {
-            let (uid, name) = (Uid::new(format!("{last}")), format!("p{last}"));
-            let (ips, hostname, account) = (IpAddr::from([10, 64, 0, last]).into(), name.clone(), "default".to_owned());
+            let uid = Uid::new(format!("{last}"));
+            let name = format!("p{last}");
+            let ips = IpAddr::from([10, 64, 0, last]).into();
+            let hostname = name.clone();
+            let account = "default".to_owned();
             switch.add_pod(PodIdentity { uid, namespace: "n".into(), name, ips, hostname, service_account: account })
         });
         (switch, pods)
@@ -716,7 +725,8 @@ mod tests {
     #[tokio::test]
     async fn old_words_do_not_count_after_newer_ones() {
         let (switch, _) = first_node();
-        let (news, names) = (switch.clone(), Mutex::new(vec!["new", "old"]));
+        let news = switch.clone();
+        let names = Mutex::new(vec!["new", "old"]);
         let remote = others(move |node, ip| {
             let name = names.lock().pop()?;
             if name == "old" {
@@ -792,8 +802,10 @@ mod tests {
         let switch = Switch::new(config);
         let [web, db] = [2, 3].map(|last| {
             let ip = IpAddr::from([10, 64, 0, last]);
-            let (uid, name) = (Uid::new(ip.to_string()), ip.to_string());
-            let (hostname, account) = (name.clone(), "default".to_owned());
+            let uid = Uid::new(ip.to_string());
+            let name = ip.to_string();
+            let hostname = name.clone();
+            let account = "default".to_owned();
             let namespace = "n".into();
             let identity = PodIdentity { uid, namespace, name, ips: ip.into(), hostname, service_account: account };
             switch.add_pod(identity)
@@ -872,7 +884,8 @@ mod tests {
                 ("n3", "203.0.113.7", 80, false),
                 ("unknown", "192.0.2.2", 80, false),
             ] {
-                let (from, to) = (SocketAddr::new(from.parse().unwrap(), 4000), SocketAddr::new(server.ip(), port));
+                let from = SocketAddr::new(from.parse().unwrap(), 4000);
+                let to = SocketAddr::new(server.ip(), port);
                 let accepted = switch.accept_remote(&NodeName::new(peer), from, to).await;
                 assert_eq!(accepted.is_ok(), passes || hardened == "false", "{hardened} {peer} {from} {port}");
             }

@@ -266,7 +266,8 @@ impl Stream {
     pub fn ended(&self) -> BoxFuture<ReadError> {
         match &self.end {
             End::Pipe { pipe, side } => {
-                let (pipe, side) = (pipe.clone(), *side);
+                let pipe = pipe.clone();
+                let side = *side;
                 Box::pin(async move {
                     let end = poll_fn(|cx| pipe.halves[side].poll_ended(cx)).await;
                     if pipe.halves[1 - side].is_left() { ReadError::Reset } else { end }

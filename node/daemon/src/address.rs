@@ -141,12 +141,15 @@ pub(crate) struct Follower {
 impl Follower {
     pub(crate) async fn run(self, stop: Stop) {
         let ip = self.endpoint.local_addr().ip();
-        let (configured, mut home) = (both_addresses(ip), Home::of(ip, &host_addresses()));
+        let configured = both_addresses(ip);
+        let mut home = Home::of(ip, &host_addresses());
         if let Some(saved) = saved::home(&self.data_dir).filter(|saved| self.ports == Ports::Moving && saved.ip == ip) {
             home = Home { others: home.others, ..saved };
         }
-        let (mut last, mut _fault): (Option<(IpAddr, bool)>, Option<Raised>) = (None, None);
-        let (mut networks, mut current) = (Vec::new(), configured);
+        let mut last: Option<(IpAddr, bool)> = None;
+        let mut _fault: Option<Raised> = None;
+        let mut networks = Vec::new();
+        let mut current = configured;
         for check in 0_u64.. {
             if check.is_multiple_of(LIST_CHECKS) && std::mem::replace(&mut networks, attached_networks()) != networks {
                 self.switch.set_attached_networks(networks.clone());
@@ -199,7 +202,8 @@ impl Follower {
     }
 
     fn fault(&self, home: &Home, is_present: bool) -> Option<Raised> {
-        let (ip, name) = (home.ip, home.interface.as_deref().unwrap_or("its interface"));
+        let ip = home.ip;
+        let name = home.interface.as_deref().unwrap_or("its interface");
         let (reason, message) = match (self.ports, is_present) {
             (Ports::Fixed, false) => (
                 "AddressMissing",

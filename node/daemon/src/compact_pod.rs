@@ -82,7 +82,9 @@ mod tests {
             let CompactPod(pod) = serde_json::from_value(pod).unwrap();
             (pod.spec.clone().unwrap(), pod.metadata.labels.clone().unwrap())
         };
-        let (first, second, other) = (replica("a", "web"), replica("b", "web"), replica("a", "shop"));
+        let first = replica("a", "web");
+        let second = replica("b", "web");
+        let other = replica("a", "shop");
         assert!(Arc::ptr_eq(&first.0, &second.0) && Arc::ptr_eq(&first.1, &second.1));
         assert_eq!((other.0.containers[0].image.as_deref(), other.1["app"].as_str()), (Some("shop"), "shop"));
     }
@@ -98,7 +100,8 @@ mod tests {
             }))
             .unwrap(),
         );
-        let (spec, status) = (pod.spec.as_ref().unwrap(), pod.status.as_ref().unwrap());
+        let spec = pod.spec.as_ref().unwrap();
+        let status = pod.status.as_ref().unwrap();
         assert_eq!(spec.containers.capacity(), 1);
         assert_eq!(spec.containers[0].env.as_ref().unwrap().capacity(), 1);
         assert_eq!(spec.volumes.as_ref().unwrap().capacity(), 1);

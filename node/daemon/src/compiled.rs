@@ -46,7 +46,9 @@ pub(crate) fn by_control_node(
     downloads: Downloads,
 ) -> RemoteCompiler {
     let fetch = move |wanted| {
-        let (client, ca_pem, downloads) = (client.clone(), trusted.borrow().clone(), downloads.clone());
+        let client = client.clone();
+        let ca_pem = trusted.borrow().clone();
+        let downloads = downloads.clone();
         async move { fetch(&client, &ca_pem, &downloads, wanted).await }
     };
     // SAFETY: code gets its file only after the signature was verified that the cluster's CA has made under the program,
@@ -197,7 +199,8 @@ async fn accept(
         if download.size() > CODE_BYTES_MAX {
             return Err(format!("it exceeds {CODE_BYTES_MAX} bytes"));
         }
-        let (kind, signature) = (header("dhow-code-kind")?, header("dhow-code-signature")?);
+        let kind = header("dhow-code-kind")?;
+        let signature = header("dhow-code-signature")?;
         let statement = CodeStatement { program, settings, kind: &kind, code: &code };
         verify_code(ca_pem, &statement, &signature).map_err(|error| Chain(&error).to_string())?;
         Ok(kind)
@@ -235,7 +238,9 @@ mod tests {
             let received = accept(ca.cert_pem(), asked, &headers, download, &to).await;
             received.map(|delivered| delivered.kind)
         };
-        let (asked, kind, signature) = (("sha256:a", "1-x"), Some("command"), Some(good.as_str()));
+        let asked = ("sha256:a", "1-x");
+        let kind = Some("command");
+        let signature = Some(good.as_str());
         for (asked, kind, signature, body, part) in [
             (asked, kind, signature, "cadge", "the signature is not"),
             (asked, kind, signature, "", "the signature is not"),

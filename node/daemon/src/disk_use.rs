@@ -167,7 +167,8 @@ mod tests {
     #[test]
     fn what_lies_in_a_directory_counts_and_what_a_link_shows_does_not() {
         let dir = tempfile::tempdir().unwrap();
-        let (data, elsewhere) = (dir.path().join("data"), dir.path().join("elsewhere"));
+        let data = dir.path().join("data");
+        let elsewhere = dir.path().join("elsewhere");
         std::fs::create_dir_all(data.join("a/b")).unwrap();
         std::fs::write(data.join("a/b/file"), vec![1; 1 << 20]).unwrap();
         std::fs::hard_link(data.join("a/b/file"), data.join("second")).unwrap();
@@ -195,7 +196,8 @@ mod tests {
             claims: BTreeMap::from([("p".to_owned(), ("claim".to_owned(), data.clone(), None))]),
         };
         let found = measure(&places, &mut Scan::default());
-        let ((_, volume), container) = (*found.volumes.get("v").unwrap(), *found.containers.get("c").unwrap());
+        let (_, volume) = *found.volumes.get("v").unwrap();
+        let container = *found.containers.get("c").unwrap();
         let shown = found.containers.get("shown").unwrap();
         assert_eq!((shown.own, shown.logs), (FileTotals { bytes: 0, files: 1 }, FileTotals::default()));
         let logs = container.logs;

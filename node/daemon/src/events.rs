@@ -53,7 +53,8 @@ impl Recorder {
     /// Starts the task that writes them.
     pub(crate) fn start(tasks: &Tasks, client: Client, node: NodeName, saved: Arc<LastKnown>) -> Self {
         let queue = Arc::new(FairQueue::new(QUEUE_MAX));
-        let (events, stop) = (queue.clone(), tasks.stop_token());
+        let events = queue.clone();
+        let stop = tasks.stop_token();
         let backlog = saved.keys(BACKLOG).into_iter().filter_map(|key| saved.object(&key).map(|event| (key, event)));
         let writer = Writer { backlog: backlog.collect(), saved, client, node, known: BTreeMap::new(), serial: 0 };
         tasks.spawn("events", async move {
@@ -77,7 +78,8 @@ impl Recorder {
 /// Creates a warning about a Pod.
 pub(crate) fn warning(pod: &Pod, uid: &Uid, reason: &'static str, message: String) -> PodEvent {
     let text = |value: &Option<String>| value.clone().unwrap_or_default();
-    let (namespace, name) = (text(&pod.metadata.namespace), text(&pod.metadata.name));
+    let namespace = text(&pod.metadata.namespace);
+    let name = text(&pod.metadata.name);
     PodEvent {
         pod: PodRef { namespace, name, uid: uid.clone() },
         field: String::new(),
@@ -113,7 +115,8 @@ struct Writer {
 
 impl Writer {
     async fn run(mut self, events: &FairQueue<PodEvent>) {
-        let (mut pace, mut retry_at) = (Pace::new(Instant::now()), Instant::now());
+        let mut pace = Pace::new(Instant::now());
+        let mut retry_at = Instant::now();
         loop {
             tokio::select! {
                 biased;
@@ -181,7 +184,8 @@ impl Writer {
         let is_connected = self.is_connected();
         let Some(known) = self.known.get_mut(key) else { return false };
         known.count = known.count.saturating_add(1);
-        let (count, at) = (known.count, event.at.to_rfc3339());
+        let count = known.count;
+        let at = event.at.to_rfc3339();
         // Only in memory: a failing probe must not write to the disk for a month.
         if let Some(object) = self.backlog.get_mut(&format!("{BACKLOG}{}", known.name)) {
             (object["count"], object["lastTimestamp"]) = (json!(count), json!(at));

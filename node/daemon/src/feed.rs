@@ -60,7 +60,9 @@ impl Feed {
 
     /// Like [`Client::watch_as`]. The feed ignores the selectors of `path`.
     pub(crate) fn watch_as<T>(&self, path: &str, revision_of: fn(&T) -> Option<&str>) -> Watch<T> {
-        let (feed, source, path) = (self.clone(), self.source.subscribe(), path.to_owned());
+        let feed = self.clone();
+        let source = self.source.subscribe();
+        let path = path.to_owned();
         Watch { feed, source, path, revision_of, page: None, watcher: None, shown: None, ready: VecDeque::new() }
     }
 }

@@ -79,8 +79,10 @@ impl Images {
         registries: Registries,
         access: ImageAccess,
     ) -> Self {
-        let (pulls, pulling) = (Singleflight::new(), Shares::capped(PULLS_MAX, NAMESPACE_PULLS_MAX));
-        let (toolbox, static_server) = (Toolbox::new(store.dir()), BuiltIn::static_server(store.dir()));
+        let pulls = Singleflight::new();
+        let pulling = Shares::capped(PULLS_MAX, NAMESPACE_PULLS_MAX);
+        let toolbox = Toolbox::new(store.dir());
+        let static_server = BuiltIn::static_server(store.dir());
         Self {
             file_programs: FilePrograms::new(engine.clone(), store.clone()),
             store,
@@ -388,7 +390,8 @@ fn secret_names(pod: &Pod) -> BTreeSet<String> {
 /// The credentials in these secrets, and what is wrong with those that cannot be used. They are left out: the registry may
 /// let anybody in.
 async fn keyring(objects: &ObjectReader, namespace: &str, names: &BTreeSet<String>) -> (Keyring, Vec<String>) {
-    let (mut keyring, mut faults) = (Keyring::default(), Vec::new());
+    let mut keyring = Keyring::default();
+    let mut faults = Vec::new();
     for name in names {
         let added = match objects.secret(namespace, name).await {
             Ok(Some(entries)) => match (entries.data.get(CONFIG_JSON), entries.data.get(CONFIG)) {

@@ -150,7 +150,10 @@ pub(crate) async fn serve(
             tracing::warn!(peer = incoming.peer, "denied a kubelet API request from another node");
             continue;
         }
-        let (reports, stop, upgrades, scope) = (reports.clone(), stop.clone(), tasks.clone(), scope.clone());
+        let reports = reports.clone();
+        let stop = stop.clone();
+        let upgrades = tasks.clone();
+        let scope = scope.clone();
         tasks.spawn("kubelet stream", async move {
             stop.or(converse(reports, upgrades, scope, Box::new(incoming.stream))).await;
         });
@@ -171,7 +174,9 @@ pub(crate) async fn serve_metrics(reports: Arc<Reports>, tasks: Tasks, listener:
             }
         };
         let Some(slot) = slots.take(&client.ip().to_string()) else { continue };
-        let (reports, stop, upgrades) = (reports.clone(), stop.clone(), tasks.clone());
+        let reports = reports.clone();
+        let stop = stop.clone();
+        let upgrades = tasks.clone();
         tasks.spawn("metrics", async move {
             let conversation = converse(reports, upgrades, Scope::Figures, Box::new(stream));
             stop.or(tokio::time::timeout(READER_MAX, conversation)).await;
@@ -218,8 +223,8 @@ async fn answer(
             traffic_page(reports).await
         }
         (&Method::GET, ["metrics", which @ ..]) => {
-            let (which, headers) =
-                (which.iter().map(|part| (*part).to_owned()).collect::<Vec<_>>(), request.headers().clone());
+            let which = which.iter().map(|part| (*part).to_owned()).collect::<Vec<_>>();
+            let headers = request.headers().clone();
             report(reports, move |reports| {
                 metrics_page(reports, &which.iter().map(String::as_str).collect::<Vec<_>>(), &headers)
             })
@@ -349,7 +354,8 @@ fn container_logs(
     };
     let reader = LogReader::open_among(&kubelet.logs.readers, &logs.file(attempt), options)
         .map_err(|err| Refusal(StatusCode::INTERNAL_SERVER_ERROR, format!("cannot read the log: {err}")))?;
-    let (sandboxes, container) = (kubelet.sandboxes.clone(), container.to_owned());
+    let sandboxes = kubelet.sandboxes.clone();
+    let container = container.to_owned();
     let running = move || is_running(&sandboxes, &uid, &container, attempt);
     let pieces = stream::try_unfold((reader, running), |(reader, running)| async move {
         let next = reader.next(&running).await?;
@@ -381,7 +387,8 @@ fn fault(kubelet: &Kubelet, Target { namespace, name, part: container }: Target<
     let sandboxes = &kubelet.sandboxes;
     let running = sandboxes.find(namespace, name).and_then(|(uid, _)| sandboxes.running(&uid, container));
     let report = running.and_then(|running| running.container.fault_report()).map(|report| {
-        let (reason, time) = (report.reason.as_str(), report.time.to_rfc3339());
+        let reason = report.reason.as_str();
+        let time = report.time.to_rfc3339();
         serde_json::json!({"reason": reason, "time": time, "message": report.message, "stack": report.stack})
     });
     typed("application/json", &report.unwrap_or_default().to_string())
@@ -473,7 +480,8 @@ fn session(
     let running = kubelet.sandboxes.running(&uid, container);
     let running =
         running.ok_or_else(|| Refusal(StatusCode::NOT_FOUND, format!("container not found (\"{container}\")")))?;
-    let (containers, at) = (kubelet.containers.clone(), ContainerRef { uid, container: container.into() });
+    let containers = kubelet.containers.clone();
+    let at = ContainerRef { uid, container: container.into() };
     let stop = tasks.stop_token();
     tasks.spawn("session", async move {
         let work = async {

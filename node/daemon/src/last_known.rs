@@ -389,7 +389,8 @@ pub(crate) async fn keep(
     let mut stopped = false;
     while !stopped {
         stopped = stop.or(tokio::time::timeout(rest, saved.hurry.notified())).await.is_none();
-        let (saved, pods) = (saved.clone(), pods.clone());
+        let saved = saved.clone();
+        let pods = pods.clone();
         let write = move || {
             // By processor time: a slow disk is no reason to lose more than a few seconds with the power.
             let began = thread_time();

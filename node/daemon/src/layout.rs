@@ -369,7 +369,8 @@ impl Layout {
 
     /// What is made for one attempt of a container alone; `None` if a name could leave the directory.
     pub(crate) fn private(&self, uid: &Uid, container: &str, attempt: u32) -> Option<AttemptDir> {
-        let (uid, container) = (component(uid.as_str())?, component(container)?);
+        let uid = component(uid.as_str())?;
+        let container = component(container)?;
         let on_disk = self.root.join(format!("pods/{uid}/containers/{container}/{attempt}"));
         let own = |root: &Path| (root.to_owned(), root.join(format!("{uid}/{PRIVATE}/{container}/{attempt}")));
         Some(AttemptDir { on_disk, in_memory: self.memory().map(own) })
@@ -524,7 +525,8 @@ mod tests {
 
     #[test]
     fn volumes_of_the_node_are_told_from_directories_of_the_machine() {
-        let (dir, uid) = (tempfile::tempdir().unwrap(), Uid::new("u1"));
+        let dir = tempfile::tempdir().unwrap();
+        let uid = Uid::new("u1");
         let layout = Layout::new(dir.path());
         let in_memory = layout.memory_volume(&uid, "v").map(|(_, volume)| volume);
         let own = [layout.volume(&uid, "v"), layout.local_volume("pvc-1"), in_memory];
@@ -584,7 +586,8 @@ mod tests {
     /// A command that was begun as its attempt ended may have made them again.
     #[tokio::test]
     async fn what_any_attempt_left_goes_before_the_next() {
-        let (dir, uid) = (tempfile::tempdir().unwrap(), Uid::new("u1"));
+        let dir = tempfile::tempdir().unwrap();
+        let uid = Uid::new("u1");
         let layout = Layout::new(dir.path());
         let dirs = |container: &str, attempt: u32| {
             let AttemptDir { on_disk, in_memory } = layout.private(&uid, container, attempt).unwrap();

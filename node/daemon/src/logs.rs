@@ -76,7 +76,8 @@ impl Logs {
         let find_pod = |uid: &str| retained.source(uid).or_else(|| saved.pod(uid).as_ref().map(describe));
         let start = |export| Exporter::start(export, layout, node, &find_pod, tasks);
         let exporter = if BUILT.traces { export.map(start) } else { None };
-        let (readers, searches) = (Arc::new(Readers::new(exporter.clone())), Shares::new(search::SEARCHES_MAX));
+        let readers = Arc::new(Readers::new(exporter.clone()));
+        let searches = Shares::new(search::SEARCHES_MAX);
         Self { namespaces: Namespaces::default(), retained, exporter, readers, searches }
     }
 

@@ -63,7 +63,9 @@ impl ObjectReader {
         refs: &References,
         memory: &SetUpMemory,
     ) -> Result<(Objects, Reserved), String> {
-        let (mut objects, mut reserved, mut bytes) = (Objects::default(), Reserved::default(), 0);
+        let mut objects = Objects::default();
+        let mut reserved = Reserved::default();
+        let mut bytes = 0;
         for (source, names, found) in [
             (Source::ConfigMap, &refs.config_maps, &mut objects.config_maps),
             (Source::Secret, &refs.secrets, &mut objects.secrets),

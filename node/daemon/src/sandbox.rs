@@ -344,7 +344,8 @@ mod tests {
 
     #[test]
     fn a_pod_is_visited_until_two_scans_in_a_row_find_it_dormant() {
-        let (sandboxes, uid) = (Sandboxes::default(), Uid::new("web"));
+        let sandboxes = Sandboxes::default();
+        let uid = Uid::new("web");
         sandboxes.lock().awake.insert(uid.clone(), Activity::Woken);
         for (is_dormant, is_visited) in [(false, true), (true, true), (false, true), (true, true), (true, false)] {
             sandboxes.rest(&is_dormant.then(|| uid.clone()).into_iter().collect());

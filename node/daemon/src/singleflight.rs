@@ -67,7 +67,8 @@ mod tests {
         let flights = Arc::new(Singleflight::<&str, u32>::new());
         let count = Arc::new(AtomicU32::new(0));
         let ask = |delay_ms: u64| {
-            let (flights, count) = (flights.clone(), count.clone());
+            let flights = flights.clone();
+            let count = count.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(std::time::Duration::from_millis(delay_ms)).await;
                 flights

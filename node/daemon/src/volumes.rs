@@ -220,7 +220,8 @@ pub(crate) fn mount(volume: &VolumeDir, plan: &MountPlan, private: &AttemptDir) 
         fs::create_dir_all(root).map_err(io_at(root))?;
         open_to_all(root)?;
     }
-    let (mut host, mut below) = (root.clone(), below.clone());
+    let mut host = root.clone();
+    let mut below = below.clone();
     if plan.frozen {
         (host, below) = (private.beside(root).join(encode(&plan.guest)), PathBuf::new());
         if !host.exists() {
@@ -230,7 +231,8 @@ pub(crate) fn mount(volume: &VolumeDir, plan: &MountPlan, private: &AttemptDir) 
         sub_path(volume, plan)?;
         below.push(&plan.sub_path);
     }
-    let (guest, read_only) = (plan.guest.clone(), plan.read_only);
+    let guest = plan.guest.clone();
+    let read_only = plan.read_only;
     Ok(Mount { host, below, guest, read_only, volume: Some(plan.volume.clone()), is_persistent: plan.is_persistent })
 }
 
@@ -359,7 +361,8 @@ mod tests {
         let write = |word: &str| write_files(&volume.root, &files(&[("part/deep/a", word), ("b", word)])).unwrap();
         // What the container has opened, and where a command that is executed in it looks.
         let open = |attempt: &str, sub_path: &str| {
-            let (volume_name, guest) = ("v".to_owned(), format!("/{sub_path}"));
+            let volume_name = "v".to_owned();
+            let guest = format!("/{sub_path}");
             let sub_path = sub_path.to_owned();
             let plan =
                 MountPlan { volume: volume_name, sub_path, guest, read_only: true, frozen: true, is_persistent: false };
@@ -367,7 +370,8 @@ mod tests {
             Found::open(&host, &below).unwrap()
         };
         write("1");
-        let (part, file) = (open("0", "part"), open("0", "b"));
+        let part = open("0", "part");
+        let file = open("0", "b");
         for word in ["2", "3"] {
             write(word);
             let found = [

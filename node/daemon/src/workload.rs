@@ -10,7 +10,8 @@ const CRON_DIGITS: usize = 8;
 const TEMPLATE_HASH: &str = "pod-template-hash";
 
 pub(crate) fn workload(pod: &Pod) -> Workload {
-    let (meta, spec) = (&pod.metadata, pod.spec.as_ref());
+    let meta = &pod.metadata;
+    let spec = pod.spec.as_ref();
     let init = spec.iter().flat_map(|spec| spec.init_containers.iter().flatten());
     let containers = init.chain(spec.iter().flat_map(|spec| &spec.containers));
     Workload {

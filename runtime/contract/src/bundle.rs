@@ -68,7 +68,8 @@ pub struct Middleware<'a> {
 
 /// Bundles a Spin component with its dependencies, and with middleware of which the first receives the requests.
 pub fn with_dependencies(component: &[u8], dependencies: &[Dependency<'_>], middleware: &[Middleware<'_>]) -> Vec<u8> {
-    let (mut parts, mut links) = (Vec::new(), Vec::new());
+    let mut parts = Vec::new();
+    let mut links = Vec::new();
     for Dependency { name, export, inherits, wasm } in dependencies {
         links.push(Link { imports: (*name).to_owned(), part: parts.len(), export: export.map(str::to_owned) });
         let label = format!("dependency `{name}`");

@@ -52,7 +52,9 @@ pub(crate) async fn run(
     let began = Arc::new(AtomicBool::new(false));
     // It owns all that it works with: it may be polled by the threads of the slow lane.
     let guest = {
-        let (pre, shared, began) = (pre.clone(), shared.clone(), began.clone());
+        let pre = pre.clone();
+        let shared = shared.clone();
+        let began = began.clone();
         async move {
             let result = async {
                 let set_running = || {

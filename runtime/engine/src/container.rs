@@ -301,7 +301,8 @@ impl Container {
     /// What it has used so far.
     pub fn usage(&self) -> Usage {
         let Shared { cpu, accounts: Accounts { memory, files }, requests, .. } = &*self.shared;
-        let (throttling, files) = (cpu.throttling(), files.used());
+        let throttling = cpu.throttling();
+        let files = files.used();
         Usage {
             cpu_ns: cpu.used_ns(),
             memory_bytes: memory.used(),
@@ -530,7 +531,8 @@ impl Shared {
     fn end(&self, End { code, reason, message }: End) {
         let mut phase = self.phase.lock();
         let Phase::Live { ran, on_exit } = &mut *phase else { return };
-        let (ran, on_exit) = (*ran, on_exit.take());
+        let ran = *ran;
+        let on_exit = on_exit.take();
         let exit = Exit { code, reason, message, started_at: self.started_at, finished_at: now() };
         *phase = Phase::Ended { exit: Box::new(exit.clone()), ran };
         drop(phase);
@@ -609,9 +611,12 @@ pub(crate) fn start(
         Some(Container { shared }) => shared.scope.clone(),
         None => engine.scopes().open_container(&net.identity().uid),
     };
-    let (ports, serving, core_dump) = (spec.http_ports.clone(), spec.http, spec.core_dump.clone());
+    let ports = spec.http_ports.clone();
+    let serving = spec.http;
+    let core_dump = spec.core_dump.clone();
     let count = 1 + others.len();
-    let (mut programs, mut specs) = (Vec::with_capacity(count), Vec::with_capacity(count));
+    let mut programs = Vec::with_capacity(count);
+    let mut specs = Vec::with_capacity(count);
     for (program, spec) in iter::once((program.clone(), spec)).chain(others) {
         programs.push(Routed { program: Wagi::wrap(program, spec.spin.as_deref(), &sink), spin: spec.spin.clone() });
         specs.push(GuestSpec::from(spec));
@@ -656,7 +661,8 @@ pub(crate) fn start(
     // Whatever happens below, also a panic or the end of the runtime, the container has an end.
     let guard = EndGuard { shared, engine: engine.clone(), id };
     if let Some(saved) = saved {
-        let (programs, listeners) = (programs.into(), Box::default());
+        let programs = programs.into();
+        let listeners = Box::default();
         let record = Record { programs, saved, serving, net, sink, _input: input, listeners, guard };
         engine.runtime().spawn(dormancy::start(Box::new(record), setups, ports));
         return container;
@@ -752,7 +758,8 @@ fn watch_requests(templates: &[Template], sink: &Sink, shared: &Arc<Shared>) {
     // The output of probes and `exec` commands is read by programs, so nothing is added to it.
     if let Sink::Log { .. } = sink {
         for template in templates {
-            let (sink, shared) = (sink.clone(), Arc::downgrade(shared));
+            let sink = sink.clone();
+            let shared = Arc::downgrade(shared);
             let observe = move |failure| _ = shared.upgrade().map(|shared| shared.requests.called(failure));
             template.watch_requests(move |line| sink.note(line), observe);
         }

@@ -352,7 +352,8 @@ impl Engine {
     pub fn exec(&self, within: &Container, program: &Program, spec: ContainerSpec, io: Io, net: PodNet) -> Container {
         let awake = within.keep_awake();
         let command = container::start(self, (program, spec), Vec::new(), io, net, Some(within));
-        let (within, ends) = (within.clone(), command.clone());
+        let within = within.clone();
+        let ends = command.clone();
         // It ends with the command.
         self.runtime().spawn(async move {
             tokio::select! {

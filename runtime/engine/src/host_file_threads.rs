@@ -80,7 +80,9 @@ impl FileThreadsByDirectory {
         })?;
         let threads =
             Arc::new(Threads { count: AtomicUsize::new(0), are_left: AtomicBool::new(false), _descriptors, _place });
-        let (begun, ended, threads) = (threads.clone(), threads.clone(), Arc::downgrade(&threads));
+        let begun = threads.clone();
+        let ended = threads.clone();
+        let threads = Arc::downgrade(&threads);
         // A worker beside them drives what the guest waits for.
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
@@ -151,7 +153,8 @@ mod tests {
         for _ in 0..STUCK_MAX / THREADS_MAX {
             let aside = file_threads.open("a", dirs()).unwrap();
             for _ in 0..THREADS_MAX {
-                let (held, stuck) = (held.clone(), stuck.clone());
+                let held = held.clone();
+                let stuck = stuck.clone();
                 aside.handle().spawn_blocking(move || {
                     stuck.send(()).unwrap();
                     // Ends when the sender goes.

@@ -129,7 +129,8 @@ impl Service {
         shared: &Arc<Shared>,
     ) -> Result<Self, End> {
         let namespace = &templates[0].net().identity().namespace;
-        let (claims, pool) = (engine.instance_slots().claims(namespace, serving.requests), Arc::<IdlePool>::default());
+        let claims = engine.instance_slots().claims(namespace, serving.requests);
+        let pool = Arc::<IdlePool>::default();
         let reserve = Arc::new(ProbeReserve::new());
         let may_call =
             |program: &Routed| program.spin.as_ref().is_some_and(|spin| !spin.allowed_outbound_hosts.is_empty());
@@ -143,7 +144,8 @@ impl Service {
         let made = numbered.map(|(number, (Routed { program, .. }, template))| match &program.inner.pre {
             Pre::Http(_) => {
                 let room = (claims.of_program(), pool.clone(), reserve.clone());
-                let (code, memory) = ((number, program.clone()), engine.memory().clone());
+                let code = (number, program.clone());
+                let memory = engine.memory().clone();
                 Ok(Instances::new(code, template, sink.clone(), serving, room, shared.clone(), memory))
             }
             Pre::Events => Err(End::cannot_run("one of its programs has a route but no HTTP handler".to_owned())),
@@ -185,7 +187,8 @@ impl Service {
         };
         let idle_for = |requester| idle_max.as_ref().map_or(Duration::ZERO, |max| max(requester));
         // Two times, so that frequent probes do not renew the longer wait that follows a client.
-        let (mut active_at, mut client_at) = (Instant::now(), None);
+        let mut active_at = Instant::now();
+        let mut client_at = None;
         // It is moved only when it expires, so that a connection costs no timer.
         let mut timer = pin!(sleep(idle_for(Requester::Node)));
         loop {
@@ -352,7 +355,9 @@ impl Caller {
 /// Who the pod at the other end of a connection is, in the form of SPIFFE: its namespace and service account.
 async fn identity_of(net: &PodNet, stream: &Stream) -> Option<HeaderValue> {
     let caller = net.caller(stream).await?;
-    let (domain, namespace, account) = (net.domain(), &caller.namespace, &caller.service_account);
+    let domain = net.domain();
+    let namespace = &caller.namespace;
+    let account = &caller.service_account;
     HeaderValue::try_from(format!("URI=spiffe://{domain}/ns/{namespace}/sa/{account}")).ok()
 }
 

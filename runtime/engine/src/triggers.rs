@@ -124,7 +124,8 @@ async fn start(
     let mut claims = None;
     let mut opened = Vec::new();
     for (index, handler, source) in sources {
-        let (program, template) = (&programs[index].program, &templates[index]);
+        let program = &programs[index].program;
+        let template = &templates[index];
         let namespace = &template.net().identity().namespace;
         let claims =
             claims.get_or_insert_with(|| Arc::new(engine.instance_slots().claims(namespace, serving.requests)));
@@ -154,7 +155,8 @@ async fn dispatch(
     calls: Arc<Calls>,
     mut desired_state: watch::Receiver<DesiredState>,
 ) {
-    let (mut running, mut is_stopping) = (JoinSet::new(), false);
+    let mut running = JoinSet::new();
+    let mut is_stopping = false;
     loop {
         tokio::select! {
             biased;

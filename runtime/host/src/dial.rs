@@ -84,7 +84,8 @@ impl Dialer {
     pub async fn connect_tls(&self, host: &str, port: u16) -> Result<(TlsStream<Stream>, Route), DialError> {
         let age_max = self.age_max.ok_or(DialError::InvalidAge)?;
         let config = self.tls_config().await.map_err(|reason| DialError::Tls(host.to_owned(), reason))?;
-        let (direct, deadline) = (Box::pin(self.net.connect_host(host, port)), Instant::now() + 2 * CONNECT_TIMEOUT);
+        let direct = Box::pin(self.net.connect_host(host, port));
+        let deadline = Instant::now() + 2 * CONNECT_TIMEOUT;
         let secured = self.secure((host, port), direct, Arc::new(config), deadline).await;
         let stream = self.count(host, port, secured)?;
         let route = Route::new(self.net.clone(), host, stream.get_ref().0, age_max);

@@ -100,8 +100,10 @@ impl WasiHttpHooks for Outgoing {
             request.headers_mut().extend(self.trace.iter().cloned());
         }
         self.has_sent = true;
-        let (client, origin) = (self.client.clone(), Origin::of(&request));
-        let (options, depth) = (options.unwrap_or_default(), self.depth);
+        let client = self.client.clone();
+        let origin = Origin::of(&request);
+        let options = options.unwrap_or_default();
+        let depth = self.depth;
         Box::new(crate::accounts::background::sponsored(async move {
             let sent = if client.dialer.grants.is_spin() && local::is_local(request.uri()) {
                 let response = local::send(&client, request, depth, &options).await;
@@ -227,7 +229,8 @@ impl HttpClient {
     }
 
     async fn connect(&self, to: &Destination, way: &Way, deadline: Instant) -> Result<Lease, Error> {
-        let (dialer, Destination { host, port, .. }) = (&self.dialer, to);
+        let dialer = &self.dialer;
+        let Destination { host, port, .. } = to;
         let direct = async {
             match way.service {
                 Some(service) => dialer.net.connect_avoiding(service, &way.avoided).await,
@@ -430,7 +433,8 @@ mod tests {
         let (near, mut far) = tokio::io::duplex(64);
         far.write_all(b"an answer that nobody asked for").await.unwrap();
         let (_sender, connection) = http1::handshake::<_, Empty<Bytes>>(TokioIo::new(near)).await.unwrap();
-        let (broken, refused) = (connection.await.unwrap_err(), std::io::ErrorKind::ConnectionRefused.into());
+        let broken = connection.await.unwrap_err();
+        let refused = std::io::ErrorKind::ConnectionRefused.into();
         tracing::subscriber::with_default(Quiet, || {
             outgoing.p2_error_from_hyper(&broken);
             outgoing.p2_error_from_connect(&refused);
@@ -577,9 +581,12 @@ mod tests {
             });
             let mut request = get("https://web/hello");
             request.headers_mut().insert("content-type", content_type.parse().unwrap());
-            let (to, stream) = (Destination::of(&request).unwrap(), dialled.unwrap());
-            let (version, stream) = (negotiated(&stream), Box::new(stream) as Box<dyn Duplex>);
-            let (connections, endpoint) = (Arc::<Connections>::default(), "10.64.0.3:443".parse().unwrap());
+            let to = Destination::of(&request).unwrap();
+            let stream = dialled.unwrap();
+            let version = negotiated(&stream);
+            let stream = Box::new(stream) as Box<dyn Duplex>;
+            let connections = Arc::<Connections>::default();
+            let endpoint = "10.64.0.3:443".parse().unwrap();
             let assumed = if to.assumes_http2 { Version::HTTP_2 } else { Version::HTTP_11 };
             let lease = connections.open(to.clone(), (stream, endpoint), version.unwrap_or(assumed)).await.unwrap();
             let sent =

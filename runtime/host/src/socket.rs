@@ -164,7 +164,8 @@ impl TcpOptions {
     pub(crate) fn apply(&self, stream: &Stream) {
         let KeepAliveOptions { enabled, idle_ns, interval_ns, count } = self.keep_alive;
         if self.keep_alive != KeepAliveOptions::default() {
-            let (idle, interval) = (Duration::from_nanos(idle_ns), Duration::from_nanos(interval_ns));
+            let idle = Duration::from_nanos(idle_ns);
+            let interval = Duration::from_nanos(interval_ns);
             stream.set_keep_alive(&KeepAlive { enabled, idle, interval, count });
         }
     }

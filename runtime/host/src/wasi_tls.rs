@@ -41,7 +41,8 @@ impl TlsProvider for Provider {
         transport: Box<dyn TlsTransport>,
     ) -> Pin<Box<dyn Future<Output = Result<Box<dyn TlsStream>, Error>> + Send>> {
         let sessions = self.0.state.get_or_init(|| Sessions(Arc::new(Semaphore::new(SESSIONS_MAX))));
-        let (permit, dialer) = (sessions.0.clone().try_acquire_owned(), self.0.dialer.clone());
+        let permit = sessions.0.clone().try_acquire_owned();
+        let dialer = self.0.dialer.clone();
         Box::pin(crate::accounts::background::sponsored(async move {
             let permit = permit.map_err(|_| {
                 Error::msg(format!("the container has reached its limit of {SESSIONS_MAX} TLS sessions"))

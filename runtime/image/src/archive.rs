@@ -146,7 +146,8 @@ impl Archive {
                 return Err(ArchiveError::Image(format!("its program is larger than {max} bytes")));
             }
             let path = dir.join("program");
-            let (mut file, mut hash) = (NewFile::create(&path, Access::Public)?, Sha256::new());
+            let mut file = NewFile::create(&path, Access::Public)?;
+            let mut hash = Sha256::new();
             let size = copy(entry, |piece| {
                 hash.update(piece);
                 file.write_all(piece)
@@ -181,7 +182,8 @@ impl Archive {
                 Node::Link(target) => links.push((target, at)),
             }
         }
-        let (mut size, budget) = (0, Budget::new(self.limits));
+        let mut size = 0;
+        let budget = Budget::new(self.limits);
         for (layer, mut wanted) in self.layers.iter().zip(wanted) {
             if wanted.is_empty() {
                 continue;
@@ -292,7 +294,8 @@ fn visible(layers: &[PathBuf], limits: Limits) -> Result<BTreeMap<String, Node>,
     let mut totals = Totals::default();
     let budget = Budget::new(limits);
     for (at, layer) in layers.iter().enumerate().rev() {
-        let (mut hides, mut covers) = (Vec::new(), Vec::new());
+        let mut hides = Vec::new();
+        let mut covers = Vec::new();
         check_headers(layer, &budget)?;
         for entry in open(layer, &budget)?.entries().map_err(broken)? {
             let entry = entry.map_err(broken)?;
@@ -371,7 +374,8 @@ fn only_program<'a>(nodes: &'a BTreeMap<String, Node>, wanted: Option<&str>) -> 
 
 /// Gives how many bytes there were.
 fn copy(mut from: impl Read, mut to: impl FnMut(&[u8]) -> io::Result<()>) -> Result<u64, ArchiveError> {
-    let (mut piece, mut size) = (vec![0; 64 << 10], 0_u64);
+    let mut piece = vec![0; 64 << 10];
+    let mut size = 0_u64;
     loop {
         let read = from.read(&mut piece).map_err(broken)?;
         if read == 0 {

@@ -172,7 +172,8 @@ impl Place {
 
 /// Whether a host is meant by a pattern in which `*` stands for a label or a part of one.
 fn host_matches(host: &str, pattern: &str) -> bool {
-    let (host, pattern): (Vec<_>, Vec<_>) = (host.split('.').collect(), pattern.split('.').collect());
+    let host: Vec<_> = host.split('.').collect();
+    let pattern: Vec<_> = pattern.split('.').collect();
     host.len() == pattern.len() && host.iter().zip(&pattern).all(|(label, pattern)| label_matches(label, pattern))
 }
 

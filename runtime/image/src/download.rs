@@ -52,11 +52,13 @@ pub struct Downloads(pub PathBuf);
 impl Downloads {
     /// Starts or resumes a download. `key` must name the source too, so that no other can read or spoil its bytes.
     pub async fn open(&self, key: &str, bytes_max: u64) -> io::Result<Download> {
-        let (path, this) = (self.path(key), self.clone());
+        let path = self.path(key);
+        let this = self.clone();
         while !OPEN.lock().insert(path.clone()) {
             sleep(TURN_CHECK).await;
         }
-        let (claim, patient_until) = (Claim(path), Instant::now());
+        let claim = Claim(path);
+        let patient_until = Instant::now();
         blocking(move || {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(&this.0)?;
             this.prune(IMAGE_BYTES_MAX);

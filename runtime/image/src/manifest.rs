@@ -101,7 +101,8 @@ pub(crate) struct Descriptor {
 
 impl Descriptor {
     pub(crate) fn of(media_type: &str, bytes: &[u8]) -> Self {
-        let (digest, size) = (digest_of(bytes), bytes.len() as u64);
+        let digest = digest_of(bytes);
+        let size = bytes.len() as u64;
         Self { media_type: media_type.to_owned(), digest, size, annotations: BTreeMap::new() }
     }
 }
@@ -151,7 +152,8 @@ impl Manifest {
                 return Err(format!("it has {} layers; the limit is {SPIN_LAYERS_MAX}", self.layers.len()));
             }
             (programs, Some(application)) => {
-                let (programs, application) = (programs.to_vec(), application.clone());
+                let programs = programs.to_vec();
+                let application = application.clone();
                 return Ok(Content::Spin { programs, application, files: layers(&[SPIN_FILE, SPIN_ARCHIVE]) });
             }
             ([program], None) => return Ok(Content::Bare(program.clone())),

@@ -89,7 +89,8 @@ pub fn own_files(dir: &Path) -> PathBuf {
 pub fn pack_site(dir: &Path, server: Vec<u8>) -> Result<Upload, PackError> {
     const SERVER: &str = "static.wasm";
     let failed = |source| PackError::Io { path: dir.to_owned(), source };
-    let (mut archive, mut header) = (new_archive(), Header::new_gnu());
+    let mut archive = new_archive();
+    let mut header = Header::new_gnu();
     header.set_size(server.len() as u64);
     header.set_mode(0o644);
     archive.append_data(&mut header, SERVER, &server[..]).map_err(failed)?;

@@ -181,7 +181,8 @@ impl Sources<'_> {
             return true;
         }
         let (Some(shown), Some(registry)) = (&record.shown, &reference.registry) else { return true };
-        let (full, repository) = (full_name(reference), repository(reference));
+        let full = full_name(reference);
+        let repository = repository(reference);
         let places = self.registries.endpoints(registry, &full);
         places.iter().any(|place| {
             let credentials = self.credentials(&place.authority, &place.repository(&repository));
@@ -212,7 +213,8 @@ pub(crate) async fn fetch(
     reference: &Reference,
     name: String,
 ) -> Result<Image, PullError> {
-    let (full, repository) = (full_name(reference), repository(reference));
+    let full = full_name(reference);
+    let repository = repository(reference);
     let keys = sources.registries.keys(&full);
     let pull = |from| Pull { store, name: &name, reference, repository: &repository, keys, from };
     let Some(registry) = &reference.registry else {
@@ -487,7 +489,8 @@ impl Pull<'_> {
 
     /// Downloads the missing part of a layer, and verifies all of it.
     async fn download(&mut self, layer: &Descriptor) -> Result<Download, PullError> {
-        let (downloads, mut may_start_over) = (self.store.downloads(), true);
+        let downloads = self.store.downloads();
+        let mut may_start_over = true;
         loop {
             let mut download =
                 downloads.open(&self.download_key(layer), layer.size).await.map_err(io_at(&downloads.0))?;
@@ -495,13 +498,15 @@ impl Pull<'_> {
             if download.size() < layer.size {
                 self.receive(&format!("blobs/{}", layer.digest), &mut download, layer.size).await?;
             }
-            let (size, digest) = (download.size(), download.digest().await.map_err(io_at(download.path()))?);
+            let size = download.size();
+            let digest = download.digest().await.map_err(io_at(download.path()))?;
             if size == layer.size && digest == layer.digest {
                 return Ok(download);
             }
             download.discard();
             if !is_resumed || !std::mem::take(&mut may_start_over) {
-                let (promised, bytes) = (&layer.digest, layer.size);
+                let promised = &layer.digest;
+                let bytes = layer.size;
                 let got =
                     if size > bytes { "more".to_owned() } else { format!("{size} bytes with the digest `{digest}`") };
                 return Err(self.corrupt(format!("its layer `{promised}` should be {bytes} bytes, but got {got}")));

@@ -168,7 +168,9 @@ impl<'a> Remote<'a> {
         registries: &'a Registries,
         credentials: Vec<Credential>,
     ) -> Self {
-        let (authorization, shown, connection) = (None, None, None);
+        let authorization = None;
+        let shown = None;
+        let connection = None;
         Self { image, repository, name, endpoint, registries, credentials, authorization, shown, connection }
     }
 

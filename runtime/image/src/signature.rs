@@ -244,7 +244,8 @@ mod tests {
         for (pem, sign) in [p256(), ed25519()] {
             let key = PublicKey::from_pem(&pem).unwrap();
             let stranger = PublicKey::from_pem(&p256().0).unwrap();
-            let (good, other) = (payload(IMAGE), payload("sha256:other"));
+            let good = payload(IMAGE);
+            let other = payload("sha256:other");
             let claim = |message: &[u8]| Claim { digest: String::new(), signature: sign(message) };
             let keys = [stranger.clone(), key.clone()];
             assert_eq!(check(&claim(&good), &good, IMAGE, &keys), Some(key.fingerprint()));

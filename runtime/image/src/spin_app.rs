@@ -86,8 +86,12 @@ async fn pack(path: &Path, withheld: &BTreeSet<PathBuf>) -> Result<SpinApp, Stri
     let mut lock = manifest.lock();
     // Mistakes in the manifest are reported before anything is downloaded.
     let used = check(&lock)?;
-    let (mut programs, mut contents, mut warnings) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut room, mut directories, mut selected) = (IMAGE_BYTES_MAX, Vec::new(), Vec::new());
+    let mut programs = Vec::new();
+    let mut contents = Vec::new();
+    let mut warnings = Vec::new();
+    let mut room = IMAGE_BYTES_MAX;
+    let mut directories = Vec::new();
+    let mut selected = Vec::new();
     for (id, component) in manifest.components.iter().filter(|(id, _)| used.contains(id)) {
         let in_component = |problem| format!("component `{id}`: {problem}");
         programs.push((id.clone(), sources::program(root, component, &manifest).await.map_err(in_component)?));

@@ -495,7 +495,9 @@ impl Store {
     pub(crate) async fn name(&self, name: &str, record: &Record) -> Result<(), PullError> {
         let path = self.inner.dir.join(NAMES);
         let store = self.clone();
-        let (name, record, target) = (name.to_owned(), record.clone(), path.clone());
+        let name = name.to_owned();
+        let record = record.clone();
+        let target = path.clone();
         let write = move || {
             // Written under the lock, so that an older map never replaces a newer one.
             let mut state = store.inner.state.lock();
@@ -563,7 +565,8 @@ impl Store {
             file.take(size).read_to_end(&mut bytes).map(|_| bytes)
         };
         let bytes = blocking(read).await.map_err(unusable)?;
-        let (digest, len) = (digest_of(&bytes), bytes.len() as u64);
+        let digest = digest_of(&bytes);
+        let len = bytes.len() as u64;
         let already_present = self.whole(&digest).await?.is_some();
         if !already_present {
             let target = self.path(&digest);
@@ -587,7 +590,8 @@ fn open_program(path: &Path) -> io::Result<(fs::File, fs::Metadata)> {
     if !fs::metadata(path)?.is_file() {
         return Err(io::Error::other("it is not a regular file"));
     }
-    let (file, mut magic) = (fs::File::open(path)?, [0; 4]);
+    let file = fs::File::open(path)?;
+    let mut magic = [0; 4];
     file.read_exact_at(&mut magic, 0)?;
     if magic != *b"\0asm" {
         return Err(io::Error::other("it does not start with the magic number"));

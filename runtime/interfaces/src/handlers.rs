@@ -55,7 +55,8 @@ pub struct Handler {
 impl Handlers {
     /// `None` if the program has none. Fails if one has the wrong type.
     pub fn find(pre: &InstancePre<Guest>) -> wasmtime::Result<Option<Self>> {
-        let (component, mut found) = (pre.component(), Vec::new());
+        let component = pre.component();
+        let mut found = Vec::new();
         for export in Export::all() {
             let interface = match export.interface.map(|name| component.get_export_index(None, name)) {
                 Some(None) => continue,
@@ -161,7 +162,8 @@ pub fn open_mqtt_sources<'a>(
     log: &'a Notes,
 ) -> BoxFuture<'a, Result<Vec<MqttSource>, String>> {
     Box::pin(async move {
-        let (mut components, mut found) = (Vec::new(), Vec::new());
+        let mut components = Vec::new();
+        let mut found = Vec::new();
         for (index, &(handlers, template, spin)) in programs.iter().enumerate() {
             let Some(spin) = spin.filter(|spin| spin.mqtt_triggers().next().is_some()) else { continue };
             let missing =

@@ -103,11 +103,14 @@ impl Stores {
         own: Option<PathBuf>,
         account: Arc<FileAccount>,
     ) -> Self {
-        let (mut volumes, mut by_path) = (BTreeMap::new(), BTreeMap::new());
+        let mut volumes = BTreeMap::new();
+        let mut by_path = BTreeMap::new();
         for (mount, claim) in mounts {
             if let Some(volume) = &mount.volume {
-                let (root, below) = (mount.host.clone(), mount.below.clone());
-                let (read_only, account) = (mount.read_only, account.clone());
+                let root = mount.host.clone();
+                let below = mount.below.clone();
+                let read_only = mount.read_only;
+                let account = account.clone();
                 let location = StoreLocation { root, below, read_only, account, claim, is_own: false };
                 by_path.insert(PathBuf::from(&mount.guest), location.clone());
                 volumes.entry(volume.clone()).or_insert(location);
@@ -144,7 +147,9 @@ impl Stores {
     }
 
     fn scratch(&self) -> Option<StoreLocation> {
-        let (root, below, account) = (self.own.clone()?, PathBuf::new(), self.account.clone());
+        let root = self.own.clone()?;
+        let below = PathBuf::new();
+        let account = self.account.clone();
         Some(StoreLocation { root, below, read_only: false, account, claim: None, is_own: true })
     }
 }
@@ -309,7 +314,8 @@ const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::
 impl Dir {
     /// Fails if the container's namespace has used up its share of the node's descriptors.
     fn new(account: &Arc<FileAccount>, fd: OwnedFd, volume: Arc<Volume>, read_only: bool) -> io::Result<Self> {
-        let (quota, _descriptor) = (account.quota(&fd)?, take_descriptors(account, 1)?);
+        let quota = account.quota(&fd)?;
+        let _descriptor = take_descriptors(account, 1)?;
         Ok(Self { fd, quota, volume, read_only, account: account.clone(), unsaved: None, _descriptor })
     }
 
@@ -499,7 +505,8 @@ impl Dir {
 
     /// What is stored here, in order.
     pub(crate) fn names(&self) -> io::Result<Vec<String>> {
-        let (mut names, mut hashed_bytes) = (Vec::new(), 0);
+        let mut names = Vec::new();
+        let mut hashed_bytes = 0;
         for file in self.file_names()? {
             if let Some(name_file) = name_file(&file) {
                 // The name is gone if the value was removed meanwhile.
@@ -600,9 +607,11 @@ pub(crate) async fn change<T: Send + 'static>(
     dir: &Arc<Dir>,
     mut work: impl FnOnce(&Dir, &Locked) -> T + Send + 'static,
 ) -> io::Result<T> {
-    let (deadline, mut backoff) = (Instant::now() + LOCK_MAX, WRITE_RETRY);
+    let deadline = Instant::now() + LOCK_MAX;
+    let mut backoff = WRITE_RETRY;
     loop {
-        let (dir, volume) = (dir.clone(), &dir.volume);
+        let volume = &dir.volume;
+        let dir = dir.clone();
         volume.room().await?;
         let tried = blocking(move || match dir.try_lock() {
             Ok(Some(locked)) => Ok(Ok(work(&dir, &locked))),

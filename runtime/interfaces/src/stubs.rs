@@ -74,7 +74,8 @@ pub fn is_stubbed_import(import: &str) -> bool {
 
 /// Resolves the imports of a component, with labels and stubs where they apply.
 pub fn instantiate_pre(linker: &Linker<Guest>, component: &Component) -> wasmtime::Result<InstancePre<Guest>> {
-    let (ty, engine) = (component.component_type(), linker.engine());
+    let ty = component.component_type();
+    let engine = linker.engine();
     let for_candidate = dhow_host::linker_for_candidate(linker, ty.imports(engine).map(|(name, _)| name))?;
     let linker = for_candidate.as_ref().unwrap_or(linker);
     if !ty.imports(engine).any(|(name, item)| is_stubbed_import(name) || item.implements.is_some()) {

@@ -29,7 +29,8 @@ pub enum VariableError {
 
 fn missing(names: &[String]) -> String {
     let list = |each: fn(&str) -> String| names.iter().map(|name| each(name)).collect::<Vec<_>>().join(", ");
-    let (quoted, settings) = (list(|name| format!("`{name}`")), list(environment_name));
+    let quoted = list(|name| format!("`{name}`"));
+    let settings = list(environment_name);
     match names {
         [_] => format!("the required variable {quoted} has no value; set the environment variable {settings}"),
         _ => format!("the required variables {quoted} have no value; set the environment variables {settings}"),
@@ -54,7 +55,8 @@ impl Variables {
             (name.clone(), given.get(environment_name(name).as_str()).copied().or(default.as_ref()).cloned())
         });
         let mut variables = Self { application: application.collect(), own: BTreeMap::new() };
-        let (mut missing, mut bytes) = (BTreeSet::new(), 0);
+        let mut missing = BTreeSet::new();
+        let mut bytes = 0;
         for (name, template) in &component.variables {
             match component.overrides.get(name).map_or_else(|| variables.fill(template), |value| Ok(value.clone())) {
                 Ok(value) => {
@@ -91,7 +93,8 @@ impl Variables {
 
     /// Replaces each `{{ name }}` with the value of the application's variable. Values are not scanned again.
     pub fn fill(&self, template: &str) -> Result<String, VariableError> {
-        let (mut filled, mut missing) = (String::new(), BTreeSet::new());
+        let mut filled = String::new();
+        let mut missing = BTreeSet::new();
         for (text, name) in parse(template)? {
             filled.push_str(text);
             if let Some(name) = name {

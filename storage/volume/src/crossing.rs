@@ -196,7 +196,8 @@ impl Volume {
         if sys::getxattr(self.dir(), CROSSED, &mut [0; 1]).is_err() {
             return Ok(());
         }
-        let (mut entries, mut linked) = (Entries::new(self.dir()), BTreeMap::new());
+        let mut entries = Entries::new(self.dir());
+        let mut linked = BTreeMap::new();
         while let Some(entry) = entries.next_entry().transpose()? {
             if let Some(stat) = entry.stat()?.filter(|stat| entry.kind == FileType::RegularFile && stat.st_nlink > 1) {
                 let first = || (entry.name().to_string_lossy().into_owned(), stat.st_nlink as u64);
@@ -231,7 +232,8 @@ mod tests {
     fn a_moved_file_delays_subscribers_only_while_it_is_open_for_writing() {
         for (moved, writes) in [("d/f", true), ("d", true), ("d/f", false)] {
             let [inside, outside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
-            let (volume, other) = (Volume::new(inside.path().into(), None), Volume::unmanaged());
+            let volume = Volume::new(inside.path().into(), None);
+            let other = Volume::unmanaged();
             fs::create_dir(outside.path().join("d")).unwrap();
             fs::write(outside.path().join("d/f"), "").unwrap();
             let file = File::options().read(true).write(writes).open(outside.path().join("d/f")).unwrap();

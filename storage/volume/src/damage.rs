@@ -223,7 +223,8 @@ impl Volume {
 
     /// Sets whether another copy is in sync. Without one, changes do not wait for a comparison.
     pub fn set_has_copies(&self, has_copies: bool) {
-        let (mut state, has_copies) = (self.state.lock(), has_copies && self.is_replicated());
+        let mut state = self.state.lock();
+        let has_copies = has_copies && self.is_replicated();
         if std::mem::replace(&mut state.has_copies, has_copies) && !has_copies {
             state.comparison.holds_changes = false;
             self.writers.wake();
@@ -408,7 +409,8 @@ mod tests {
             (Damage::Database, "d/db", "remove"),
             (Damage::Log, "d/db-wal.damaged", "remove"),
         ] {
-            let (root, name) = (files(), OsStr::new("db"));
+            let root = files();
+            let name = OsStr::new("db");
             let (volume, dir) = open(root.path());
             for volume in [&volume, &volume, &Volume::unmanaged()] {
                 volume.report_damage(&dir, name, damage);

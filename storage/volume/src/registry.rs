@@ -197,7 +197,8 @@ impl Volumes {
 fn take_over(dir: &Path) -> io::Result<Names> {
     // A walk takes a missing directory for an empty one.
     dir.metadata()?;
-    let (mut entries, mut names) = (Entries::new(dir), Names::NONE);
+    let mut entries = Entries::new(dir);
+    let mut names = Names::NONE;
     while let Some(entry) = entries.next_entry() {
         // The rest of a volume with a bad sector stays usable, and the scrub reports it.
         let entry = match entry {

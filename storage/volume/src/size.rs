@@ -37,7 +37,8 @@ impl Usage {
     /// Measures everything below a directory. Blocks.
     #[allow(clippy::unnecessary_cast, reason = "the type of `st_blocks` differs between architectures")]
     pub fn of(dir: &Path) -> io::Result<Self> {
-        let (mut usage, mut entries) = (Self::default(), Entries::new(dir));
+        let mut usage = Self::default();
+        let mut entries = Entries::new(dir);
         while let Some(entry) = entries.next_entry().transpose()? {
             if let Some(stat) = entry.stat()? {
                 let is_shared = entry.kind != FileType::Directory && stat.st_nlink != 1;

@@ -23,7 +23,8 @@ const ROLLBACK_VERSION_MIN: u32 = 3_047_000;
 /// Removes each empty directory `NAME.lock` below `dir` that lies beside an SQLite database `NAME`, and returns their
 /// number. No program may be using `dir`. Symbolic links are not followed.
 pub fn remove_sqlite_locks(dir: &Path) -> io::Result<usize> {
-    let (mut entries, mut removed) = (Entries::new(dir), 0);
+    let mut entries = Entries::new(dir);
+    let mut removed = 0;
     while let Some(entry) = entries.next_entry().transpose()? {
         removed += usize::from(remove_if_lock(&entry));
     }
@@ -35,7 +36,8 @@ pub(crate) fn remove_if_lock(entry: &Entry<'_>) -> bool {
     if entry.kind != FileType::Directory {
         return false;
     }
-    let (dir, name) = (path_of(entry.dir), OsStr::from_bytes(entry.name().to_bytes()));
+    let dir = path_of(entry.dir);
+    let name = OsStr::from_bytes(entry.name().to_bytes());
     let path = dir.join(name);
     let is_removed = is_lock(&path) && fs::remove_dir(&path).is_ok();
     if is_removed {
@@ -49,7 +51,8 @@ fn is_lock(dir: &Path) -> bool {
     if !fs::symlink_metadata(database).is_ok_and(|meta| meta.is_file()) {
         return false;
     }
-    let (mut header, mut journal) = (Vec::new(), database.to_owned());
+    let mut header = Vec::new();
+    let mut journal = database.to_owned();
     journal.push("-journal");
     let has_journal = fs::symlink_metadata(journal).is_ok_and(|meta| meta.len() > 0);
     if File::open(database).and_then(|file| file.take(HEADER_BYTES).read_to_end(&mut header)).is_err() {
@@ -74,9 +77,11 @@ mod tests {
 
     #[test]
     fn only_empty_lock_directories_of_databases_are_removed() {
-        let (root, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         let written_by = |version: u32| [&MAGIC[..], &[0; 80], &version.to_be_bytes(), b"pages"].concat();
-        let (database, old) = (written_by(3_047_000), written_by(3_046_001));
+        let database = written_by(3_047_000);
+        let old = written_by(3_046_001);
         let cases: [(&str, Option<&[u8]>, bool); 9] = [
             ("app.db", Some(&database), true),
             ("deep/er/app", Some(&database), true),

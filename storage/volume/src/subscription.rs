@@ -135,7 +135,8 @@ impl Subscription {
     /// or the volume is paused.
     pub fn take_all(&self) -> Result<Vec<Record>, Ended> {
         let _paused = self.volume.pause();
-        let (mut state, mut records) = (self.volume.state.lock(), Vec::new());
+        let mut state = self.volume.state.lock();
+        let mut records = Vec::new();
         loop {
             match self.pop(&mut state) {
                 Ok(Some(record)) => records.push(Arc::unwrap_or_clone(record)),
@@ -178,7 +179,8 @@ impl Subscription {
 
     fn pop(&self, state: &mut State) -> Result<Option<Arc<Record>>, Ended> {
         let queue = self.queue(state);
-        let (before, record) = (queue.bytes, queue.pop());
+        let before = queue.bytes;
+        let record = queue.pop();
         if before / QUEUE_BYTES_MAX != queue.bytes / QUEUE_BYTES_MAX {
             self.volume.writers.wake();
         }

@@ -442,7 +442,8 @@ impl Volume {
     }
 
     pub(crate) fn wait_blocking(&self, is_done: impl Fn(&State) -> bool) -> io::Result<()> {
-        let (mut state, deadline) = (self.state.lock(), Instant::now() + WAIT_MAX);
+        let mut state = self.state.lock();
+        let deadline = Instant::now() + WAIT_MAX;
         loop {
             self.check()?;
             if is_done(&state) {

@@ -37,7 +37,8 @@ pub struct Times {
 impl Volume {
     /// Opens a file with flags that may create or truncate it.
     pub fn open(&self, dir: impl AsFd, path: impl AsRef<Path>, flags: OFlags) -> io::Result<File> {
-        let (dir, path) = (dir.as_fd(), path.as_ref());
+        let dir = dir.as_fd();
+        let path = path.as_ref();
         self.change(|recorder| {
             let mut path = Cow::Borrowed(path);
             for _ in 0..=LINKS_MAX {
@@ -73,7 +74,8 @@ impl Volume {
 
     /// Creates the missing directories of a path, also those that its symbolic links lead to.
     pub fn create_dirs(&self, dir: impl AsFd, path: impl AsRef<Path>) -> io::Result<()> {
-        let (dir, mut links) = (dir.as_fd(), 0);
+        let dir = dir.as_fd();
+        let mut links = 0;
         let mut pending: Vec<_> = path.as_ref().ancestors().map(Path::to_owned).collect();
         while let Some(path) = pending.pop() {
             if path.as_os_str().is_empty() {
@@ -116,7 +118,8 @@ impl Volume {
         to_path: impl AsRef<Path>,
     ) -> io::Result<()> {
         self.change(|recorder| {
-            let (from, to) = (Place::find(dir.as_fd(), path.as_ref())?, Place::find(to_dir.as_fd(), to_path.as_ref())?);
+            let from = Place::find(dir.as_fd(), path.as_ref())?;
+            let to = Place::find(to_dir.as_fd(), to_path.as_ref())?;
             let stat = existing(&from)?;
             check_links(&stat)?;
             let link = || sys::linkat(&from, &from.name, &to, &to.name, AtFlags::empty());
@@ -137,9 +140,11 @@ impl Volume {
         to_dir: impl AsFd,
         to_path: impl AsRef<Path>,
     ) -> io::Result<()> {
-        let (path, to_path) = (path.as_ref(), to_path.as_ref());
+        let path = path.as_ref();
+        let to_path = to_path.as_ref();
         self.change(|recorder| {
-            let (from, to) = (Place::find(dir.as_fd(), trimmed(path))?, Place::find(to_dir.as_fd(), trimmed(to_path))?);
+            let from = Place::find(dir.as_fd(), trimmed(path))?;
+            let to = Place::find(to_dir.as_fd(), trimmed(to_path))?;
             let mut name = from.name.clone();
             if has_trailing_slash(path) || has_trailing_slash(to_path) {
                 // The kernel then requires a directory.
@@ -147,7 +152,8 @@ impl Volume {
             }
             let rename = || self.drop_name(&to, || sys::renameat(&from, &name, &to, &to.name));
             let Some(recorder) = recorder else { return Ok(rename()?) };
-            let (old, new) = (Names::one(from.name.len()), Names::one(to.name.len()));
+            let old = Names::one(from.name.len());
+            let new = Names::one(to.name.len());
             // If the name is invalid, the rename reports it.
             let replaced = to.stat().ok().flatten().map_or(Names::NONE, |stat| Names::of(&to.name, &stat));
             recorder.add_names(new.minus(old), rename)?;
@@ -160,7 +166,8 @@ impl Volume {
                 }
                 recorder.remove_names(old.minus(new).plus(replaced));
                 let file = id(&existing(&to)?);
-                let ((_, from), (modified, to)) = (recorder.entry(&from)?, recorder.entry(&to)?);
+                let (_, from) = recorder.entry(&from)?;
+                let (modified, to) = recorder.entry(&to)?;
                 Ok(Some((modified, Change::Rename { from, to, file })))
             })
         })
@@ -321,7 +328,8 @@ impl Volume {
 
 /// Opens a name without following a link.
 fn open_name(place: &Place<'_>, flags: OFlags, recorder: Option<Recorder<'_>>) -> io::Result<File> {
-    let (flags, mode) = (flags | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::from_raw_mode(0o666));
+    let flags = flags | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let mode = Mode::from_raw_mode(0o666);
     let Some(recorder) = recorder else { return Ok(sys::openat(place, &place.name, flags, mode)?.into()) };
     let existed = place.stat()?.is_some();
     let more = if !existed && flags.contains(OFlags::CREATE) { Names::one(place.name.len()) } else { Names::NONE };
@@ -353,7 +361,8 @@ pub fn append(file: BorrowedFd<'_>, bytes: &[u8]) -> Result<usize, Errno> {
 impl Recorder<'_> {
     fn created(self, place: &Place<'_>, kind: Kind) -> io::Result<()> {
         self.record(|| {
-            let (stat, (_, entry)) = (existing(place)?, self.entry(place)?);
+            let stat = existing(place)?;
+            let (_, entry) = self.entry(place)?;
             Ok(Some((modified(&stat), Change::Create { entry, file: id(&stat), kind, mode: stat.st_mode & 0o7777 })))
         })
     }
@@ -402,7 +411,8 @@ fn id(stat: &Stat) -> FileId {
 
 #[allow(clippy::unnecessary_cast, reason = "the types of these fields differ between architectures")]
 fn modified(stat: &Stat) -> SystemTime {
-    let (seconds, epoch) = (stat.st_mtime as i64, SystemTime::UNIX_EPOCH);
+    let seconds = stat.st_mtime as i64;
+    let epoch = SystemTime::UNIX_EPOCH;
     let whole = Duration::from_secs(seconds.unsigned_abs());
     let time = if seconds < 0 { epoch.checked_sub(whole) } else { epoch.checked_add(whole) };
     time.and_then(|time| time.checked_add(Duration::from_nanos(stat.st_mtime_nsec as u64))).unwrap_or(epoch)

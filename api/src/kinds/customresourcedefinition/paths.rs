@@ -5,7 +5,9 @@ use crate::Tree;
 /// The schema that a path leads to and the name of the first field, or what is wrong with the path. A bracket holds a name
 /// that need not be a word.
 pub(super) fn follow<'a>(schema: &'a Tree, path: &str, allows_brackets: bool) -> Result<(String, &'a Tree), String> {
-    let (mut schema, mut rest, mut first) = (schema, path, None);
+    let mut schema = schema;
+    let mut rest = path;
+    let mut first = None;
     while !rest.is_empty() {
         let name = if let Some(after) = rest.strip_prefix('.') {
             if after.is_empty() {

@@ -219,7 +219,8 @@ impl Walk<'_> {
     /// The entries of a set are compared as wholes.
     fn set_items(&mut self, path: &Path<'_>, items: &Tree) {
         let text = |key: &str| items.get(key).and_then(Tree::as_str);
-        let (list_type, map_type) = (text("x-kubernetes-list-type"), text("x-kubernetes-map-type"));
+        let list_type = text("x-kubernetes-list-type");
+        let map_type = text("x-kubernetes-map-type");
         let (field, found) = match meta::text(items, "type") {
             "array" if list_type.is_some_and(|ty| ty != "atomic") => ("items.x-kubernetes-list-type", list_type),
             "object" if map_type != Some("atomic") => ("items.x-kubernetes-map-type", map_type),
@@ -274,7 +275,8 @@ impl Walk<'_> {
         for (index, rule) in meta::list(schema, "x-kubernetes-validations").iter().enumerate() {
             let path = path.index(index);
             let text = |field: &str| rule.get(field).and_then(Tree::as_str).unwrap_or("");
-            let (condition, message) = (text("rule").trim(), text("message"));
+            let condition = text("rule").trim();
+            let message = text("message");
             let faults = &mut *self.faults;
             if condition.is_empty() {
                 faults.push(Fault::required(path.field("rule"), "rule is not specified"));

@@ -203,13 +203,15 @@ fn complete_condition(path: &Path<'_>, said: &Path<'_>, saying: &Tree, schema: &
     complete(path, said, saying, schema, faults);
     let missing = |path: &Path<'_>, said: &Path<'_>| Fault::required(path, format!("because it is defined in {said}"));
     if let Some(items) = object(saying, "items") {
-        let (path, said) = (path.field("items"), said.field("items"));
+        let path = path.field("items");
+        let said = said.field("items");
         match object(schema, "items") {
             Some(schema) => complete_condition(&path, &said, items, schema, faults),
             None => faults.push(missing(&path, &said)),
         }
     }
-    let (path, said) = (path.field("properties"), said.field("properties"));
+    let path = path.field("properties");
+    let said = said.field("properties");
     for (name, field) in fields(saying) {
         match schema.get("properties").and_then(|fields| fields.get(name)) {
             Some(schema) => complete_condition(&path.key(name), &said.key(name), field, schema, faults),

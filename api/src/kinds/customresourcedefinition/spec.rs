@@ -263,7 +263,8 @@ fn check_names(path: &Path<'_>, names: Option<&Tree>, faults: &mut Faults) {
 
 fn check_conversion(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
     let Some(conversion) = meta::at(tree, "spec.conversion") else { return };
-    let (client, versions) = (path.field("webhookClientConfig"), path.field("conversionReviewVersions"));
+    let client = path.field("webhookClientConfig");
+    let versions = path.field("conversionReviewVersions");
     let config = meta::at(conversion, "webhook.clientConfig");
     let reviews = meta::list(conversion, "webhook.conversionReviewVersions");
     match meta::text(conversion, "strategy") {

@@ -63,7 +63,8 @@ pub(super) fn warnings(path: &Path<'_>, tree: &Tree) -> Vec<String> {
 
 /// What to say of a workload whose own annotations are meant for its pods, which have those of the template alone.
 pub(in crate::kinds) fn misplaced(workload: &Tree, template: &Path<'_>) -> Vec<String> {
-    let (own, metadata) = (Path::root("metadata.annotations"), template.field("metadata"));
+    let own = Path::root("metadata.annotations");
+    let metadata = template.field("metadata");
     let path = metadata.field("annotations");
     let found = meta::annotations(workload).filter(|(key, _)| KNOWN.contains(key));
     found
@@ -109,7 +110,8 @@ mod tests {
             (CORE_DUMP, "false", None),
             (CORE_DUMP, "yes", Some("\"true\", \"false\"")),
         ] {
-            let (mut faults, tree) = (Faults::new(), json!({"metadata": {"annotations": {name: value}}}));
+            let mut faults = Faults::new();
+            let tree = json!({"metadata": {"annotations": {name: value}}});
             validate(&Path::root("metadata.annotations"), &tree, &mut faults);
             let want = words.map(|words| unsupported(name, value, words));
             assert_eq!(faults.iter().map(ToString::to_string).collect::<Vec<_>>(), Vec::from_iter(want));

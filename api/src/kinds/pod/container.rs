@@ -282,7 +282,8 @@ fn mounts(path: &Path<'_>, container: &Tree, volumes: &BTreeSet<&str>, faults: &
 
 /// The host's mounts below a volume: none of them reaches a guest, but what is asked of them must make sense elsewhere too.
 fn mount_modes(path: &Path<'_>, mount: &Tree, container: &Tree, faults: &mut Faults) {
-    let (propagation, recursive) = (meta::text(mount, "mountPropagation"), meta::text(mount, "recursiveReadOnly"));
+    let propagation = meta::text(mount, "mountPropagation");
+    let recursive = meta::text(mount, "recursiveReadOnly");
     let at = path.field("mountPropagation");
     validate::one_of(&at, propagation, &["Bidirectional", "HostToContainer", "None"], faults);
     if propagation == "Bidirectional" && !meta::truth(container, "securityContext.privileged") {
@@ -387,8 +388,10 @@ fn life(path: &Path<'_>, container: &Tree, role: Role, faults: &mut Faults) {
 
 /// When the container is started again, if that is not as its pod says.
 fn restarts(path: &Path<'_>, container: &Tree, faults: &mut Faults) {
-    let (policy, rules) = (meta::text(container, "restartPolicy"), meta::list(container, "restartPolicyRules"));
-    let (policy_at, rules_at) = (path.field("restartPolicy"), path.field("restartPolicyRules"));
+    let policy = meta::text(container, "restartPolicy");
+    let rules = meta::list(container, "restartPolicyRules");
+    let policy_at = path.field("restartPolicy");
+    let rules_at = path.field("restartPolicyRules");
     if !policy.is_empty() {
         validate::one_of(&policy_at, policy, &["Always", "Never", "OnFailure"], faults);
     } else if !rules.is_empty() {

@@ -104,7 +104,8 @@ fn parse(key: &str, item: &str) -> Result<Entry, &'static str> {
 pub(in crate::kinds) fn validate(set: &Tree, faults: &mut Faults) {
     // Ignoring them there would leave a volume ephemeral, and so delete its data in the next rollout.
     forbid(&Path::root("metadata.annotations"), set, "must be in spec.template.metadata.annotations", faults);
-    let (path, template) = (Path::root("spec.template.metadata.annotations"), &set["spec"]["template"]);
+    let path = Path::root("spec.template.metadata.annotations");
+    let template = &set["spec"]["template"];
     for key in [PER_NODE, PER_SITE] {
         let count = items(template, key).count();
         if count > ENTRIES_MAX {
@@ -117,7 +118,8 @@ pub(in crate::kinds) fn validate(set: &Tree, faults: &mut Faults) {
             }
         }
     }
-    let (entries, volumes) = (entries(template), Path::root("spec.template.spec.volumes"));
+    let entries = entries(template);
+    let volumes = Path::root("spec.template.spec.volumes");
     for (index, volume) in meta::list(template, "spec.volumes").iter().enumerate() {
         let entry = entries.iter().find(|entry| entry.resource == CLAIMS && volume["name"] == *entry.name);
         if let Some(claim) = entry.and_then(|entry| entry.claim_template(template)) {

@@ -98,7 +98,8 @@ fn pod_term(path: &Path<'_>, term: &Tree, faults: &mut Faults) {
         validate::push_all(&path.field("namespace"), name, validate::dns1123_label(name), faults);
     }
     label_keys(path, term, &["matchLabelKeys", "mismatchLabelKeys"], faults);
-    let (key, path) = (meta::text(term, "topologyKey"), path.field("topologyKey"));
+    let key = meta::text(term, "topologyKey");
+    let path = path.field("topologyKey");
     if key.is_empty() {
         faults.push(Fault::required(path, "can not be empty"));
     }
@@ -108,7 +109,8 @@ fn pod_term(path: &Path<'_>, term: &Tree, faults: &mut Faults) {
 /// Lists of keys whose values the pod's own labels give to its selector.
 fn label_keys(path: &Path<'_>, term: &Tree, fields: &[&str], faults: &mut Faults) {
     for field in fields {
-        let (path, keys) = (path.field(field), meta::list(term, field));
+        let path = path.field(field);
+        let keys = meta::list(term, field);
         if !keys.is_empty() && meta::at(term, "labelSelector").is_none() {
             faults.push(Fault::forbidden(path, "must not be specified when labelSelector is not set"));
             continue;

@@ -30,7 +30,8 @@ pub fn effective<'a, A: Amounts>(
     inits: impl Iterator<Item = (Option<&'a str>, A)>,
     mains: impl Iterator<Item = A>,
 ) -> A {
-    let (mut sum, mut peak) = (A::default(), A::default());
+    let mut sum = A::default();
+    let mut peak = A::default();
     for (restart_policy, amounts) in inits {
         let mut now = sum.clone();
         now.add(&amounts);
@@ -50,7 +51,8 @@ mod tests {
 
     #[test]
     fn init_containers_count_while_they_need_more_than_the_others_later() {
-        let (once, sidecar) = (None, Some("Always"));
+        let once = None;
+        let sidecar = Some("Always");
         for (inits, mains, needs) in [
             (vec![], vec![], None),
             (vec![], vec![Some(100), None, Some(200)], Some(300)),

@@ -63,7 +63,8 @@ pub(super) fn validate_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     }
     for list in LISTS {
         let path = spec.field(list);
-        let (now, before) = (meta::list(new, &format!("spec.{list}")), meta::list(old, &format!("spec.{list}")));
+        let now = meta::list(new, &format!("spec.{list}"));
+        let before = meta::list(old, &format!("spec.{list}"));
         if now.len() != before.len() {
             faults.push(Fault::forbidden(path, format!("{list} may not be added or removed on resize")));
             continue;
@@ -109,7 +110,8 @@ fn container(path: &Path<'_>, new: &Tree, old: &Tree, list: &str, faults: &mut F
         faults.push(Fault::forbidden(path.field("name"), words));
         return;
     }
-    let (is_init, is_sidecar) = (list == "initContainers", meta::text(old, "restartPolicy") == "Always");
+    let is_init = list == "initContainers";
+    let is_sidecar = meta::text(old, "restartPolicy") == "Always";
     let spec = Path::root("spec");
     if is_init && !is_sidecar {
         if new != old {

@@ -81,7 +81,8 @@ fn node_selector(path: &Path<'_>, new: &Tree, old: &Tree, faults: &mut Faults) {
 /// Any term that matches is enough, so that none may come or go; but each may ask for more.
 fn node_affinity(path: &Path<'_>, new: &Tree, old: &Tree, faults: &mut Faults) {
     let at = format!("spec.{TERMS}");
-    let (new, old) = (meta::list(new, &at), meta::list(old, &at));
+    let new = meta::list(new, &at);
+    let old = meta::list(old, &at);
     if !old.is_empty() && new.len() != old.len() {
         let words = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
         faults.push(Fault::invalid(path, new.to_vec(), words));
@@ -131,7 +132,8 @@ fn masked(new: &Tree, old: &Tree) -> Tree {
 }
 
 fn changed_fields(new: &Tree, old: &Tree) -> Vec<String> {
-    let (masked, empty) = (masked(new, old), serde_json::Map::new());
+    let masked = masked(new, old);
+    let empty = serde_json::Map::new();
     let new = masked.as_object().unwrap_or(&empty);
     let old = meta::map(old, "spec").unwrap_or(&empty);
     let names = old.keys().chain(new.keys().filter(|key| !old.contains_key(*key)));
@@ -153,7 +155,9 @@ mod tests {
         };
         let gated = |selector: Tree, affinity: Tree| json!({"spec": {"schedulingGates": [{"name": "a"}], "nodeSelector": selector, "affinity": affinity}});
         let free = |selector: Tree| json!({"spec": {"nodeSelector": selector}});
-        let (a, b, ab) = (json!({"a": "1"}), json!({"b": "2"}), json!({"a": "1", "b": "2"}));
+        let a = json!({"a": "1"});
+        let b = json!({"b": "2"});
+        let ab = json!({"a": "1", "b": "2"});
         let one = terms(&[&[zone("x")]]);
         for (old, new, want) in [
             (gated(a.clone(), Tree::Null), gated(ab.clone(), Tree::Null), ""),

@@ -16,7 +16,8 @@ const NAME_PATTERN: &str = "^([a-z0-9]([-_a-z0-9]*[a-z0-9])?[\\./])*[a-z0-9]([-_
 pub(in crate::kinds) fn template(path: &Path<'_>, template: &Tree, faults: &mut Faults) {
     validate::template_meta(&path.field("metadata"), template, faults);
     annotations::validate(&path.field("metadata").field("annotations"), template, faults);
-    let (path, tree) = (path.field("spec"), template.get("spec").unwrap_or(&Tree::Null));
+    let path = path.field("spec");
+    let tree = template.get("spec").unwrap_or(&Tree::Null);
     spec(&path, tree, faults);
     if !meta::list(tree, "ephemeralContainers").is_empty() {
         let words = "ephemeral containers not allowed in pod template";
@@ -98,7 +99,10 @@ pub(in crate::kinds) fn tolerations(path: &Path<'_>, spec: &Tree, faults: &mut F
     for (i, toleration) in meta::list(spec, "tolerations").iter().enumerate() {
         let path = path.index(i);
         let text = |field| meta::text(toleration, field);
-        let (key, operator, value, effect) = (text("key"), text("operator"), text("value"), text("effect"));
+        let key = text("key");
+        let operator = text("operator");
+        let value = text("value");
+        let effect = text("effect");
         if !key.is_empty() {
             validate::push_all(&path.field("key"), key, validate::qualified_name(key), faults);
         }
@@ -147,7 +151,8 @@ fn sysctls(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
     };
     let mut names = BTreeSet::new();
     for (i, sysctl) in meta::list(spec, "securityContext.sysctls").iter().enumerate() {
-        let (entry, name) = (path.index(i), meta::text(sysctl, "name"));
+        let entry = path.index(i);
+        let name = meta::text(sysctl, "name");
         let path = entry.field("name");
         if name.is_empty() {
             faults.push(Fault::required(path, ""));

@@ -37,7 +37,8 @@ fn fractions(path: &Path<'_>, container: &Tree, words: &mut Vec<String>) {
         for name in ["memory", "ephemeral-storage"] {
             let amount = meta::map(container, map).and_then(|map| Quantity::from_tree(map.get(name)?));
             if let Some(amount) = amount.filter(|amount| !amount.is_whole()) {
-                let (path, amount) = (path.key(name), quote(&amount.to_canonical()));
+                let path = path.key(name);
+                let amount = quote(&amount.to_canonical());
                 words.push(format!("{path}: fractional byte value {amount} is invalid, must be an integer"));
             }
         }
@@ -49,11 +50,13 @@ fn fractions(path: &Path<'_>, container: &Tree, words: &mut Vec<String>) {
 fn hidden(path: &Path<'_>, container: &Tree, words: &mut Vec<String>) {
     let mut names = std::collections::BTreeSet::new();
     for (i, variable) in meta::list(container, "env").iter().enumerate() {
-        let (name, value) = (meta::text(variable, "name"), meta::text(variable, "value"));
+        let name = meta::text(variable, "name");
+        let value = meta::text(variable, "value");
         let before = format!("$({name})");
         let builds_on_it = value.contains(&before) && value != before && meta::at(variable, "valueFrom").is_none();
         if !names.insert(name) && !builds_on_it {
-            let (path, name) = (path.index(i), quote(name));
+            let path = path.index(i);
+            let name = quote(name);
             words.push(format!("{path}: hides previous definition of {name}, which may be dropped when using apply"));
         }
     }

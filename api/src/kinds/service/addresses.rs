@@ -29,7 +29,8 @@ fn is_headless(tree: &Tree) -> bool {
 
 /// The families that a stored service has. Releases without IPv6 took any, and gave IPv4 addresses all the same.
 fn families_of(stored: &Tree) -> Vec<&str> {
-    let (named, ips) = (texts(stored, "spec.ipFamilies"), texts(stored, "spec.clusterIPs"));
+    let named = texts(stored, "spec.ipFamilies");
+    let ips = texts(stored, "spec.clusterIPs");
     let has = |i: usize| ips.get(i).and_then(|ip| ip.parse().ok()).map(family);
     named.into_iter().enumerate().map(|(i, named)| has(i).unwrap_or(named)).collect()
 }
@@ -94,9 +95,11 @@ pub(super) fn settle(tree: &mut Tree, old: Option<&Tree>) {
 
 /// Checks the fields against each other, in a service of a type that has addresses.
 pub(super) fn check(path: &Path<'_>, spec: &Tree, faults: &mut Faults) {
-    let (ips, families) = (texts(spec, "clusterIPs"), texts(spec, "ipFamilies"));
-    let (ips_at, families_at, policy_at) =
-        (path.field("clusterIPs"), path.field("ipFamilies"), path.field("ipFamilyPolicy"));
+    let ips = texts(spec, "clusterIPs");
+    let families = texts(spec, "ipFamilies");
+    let ips_at = path.field("clusterIPs");
+    let families_at = path.field("ipFamilies");
+    let policy_at = path.field("ipFamilyPolicy");
     let policy = meta::text(spec, "ipFamilyPolicy");
     let all = || Tree::from(ips.clone());
     let one = meta::text(spec, "clusterIP");
@@ -152,7 +155,8 @@ pub(super) fn check_update(new: &Tree, old: &Tree, faults: &mut Faults) {
     if service_type(new) == "ExternalName" || service_type(old) == "ExternalName" {
         return;
     }
-    let (was_headless, is_headless) = (is_headless(old), is_headless(new));
+    let was_headless = is_headless(old);
+    let is_headless = is_headless(new);
     if was_headless && is_headless {
         return;
     }

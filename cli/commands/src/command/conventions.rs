@@ -21,7 +21,8 @@ const ALSO_WITHOUT_JSON: [&str; 3] = ["dhow compose logs", "dhow rollout status"
 fn commands() -> Vec<(String, Command)> {
     let mut root = super::complete(Cli::command());
     root.build();
-    let (mut all, mut pending) = (Vec::new(), vec![("dhow".to_owned(), root)]);
+    let mut all = Vec::new();
+    let mut pending = vec![("dhow".to_owned(), root)];
     while let Some((name, command)) = pending.pop() {
         let shown = command.get_subcommands().filter(|verb| !verb.is_hide_set() && verb.get_name() != "help");
         pending.extend(shown.map(|verb| (format!("{name} {}", verb.get_name()), verb.clone())));

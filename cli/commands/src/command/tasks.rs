@@ -24,7 +24,8 @@ const WAYS: &str = "  For a project, use `dev` while you edit it and `deploy` to
 
 /// Replaces clap's list of commands, which has no headings.
 pub(super) fn group(command: Command) -> Command {
-    let (header, literal) = (*command.get_styles().get_header(), *command.get_styles().get_literal());
+    let header = *command.get_styles().get_header();
+    let literal = *command.get_styles().get_literal();
     let mut page = format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n\n{header}Example:{header:#}\n{EXAMPLE}\n\n\
          {header}Which way to deploy:{header:#}\n{WAYS}\n"

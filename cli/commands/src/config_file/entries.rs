@@ -50,7 +50,8 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<Entry>, Fault> {
         })
     };
     let shapes = pass(&[])?;
-    let (mut entries, mut line) = (Vec::<Entry>::new(), 0);
+    let mut entries = Vec::<Entry>::new();
+    let mut line = 0;
     for (key, value) in pass(&shapes)? {
         line = line_of(&key, &text, line);
         if let Some(first) = entries.iter().find(|entry| entry.key == key) {

@@ -119,7 +119,8 @@ impl AccessArgs {
             ca_file: oidc_ca_file.clone(),
             signing_algorithms: oidc_signing_algs.clone(),
         });
-        let (file, token_file) = (authentication_config.clone(), token_auth_file.clone());
+        let file = authentication_config.clone();
+        let token_file = token_auth_file.clone();
         config.authentication = AuthenticationConfig { file, oidc, token_file };
     }
 }

@@ -65,7 +65,8 @@ pub(crate) async fn build(component: &Component) -> anyhow::Result<Image> {
     let built = async {
         add_files(&directory.join(BUILD_DIRECTORY), &recipe.files)?;
         if let Some(setup) = &recipe.setup {
-            let (stamp, input) = (directory.join(setup.stamp), setup.input.to_string());
+            let stamp = directory.join(setup.stamp);
+            let input = setup.input.to_string();
             if std::fs::read_to_string(&stamp).ok().as_ref() != Some(&input) {
                 output::note(format!("installing the dependencies of {name}"));
                 run(component, &setup.step, std::io::stderr().into()).await?;
@@ -149,7 +150,8 @@ fn check_programs(directory: &Path, result: &Path) -> anyhow::Result<()> {
 
 /// Loads the result of a build, without the ignored files.
 async fn pack(directory: &Path, result: &Path, ignored: &Ignored<'_>) -> anyhow::Result<Image> {
-    let (withheld, is_site) = (ignored.withheld(), site::is_site(result));
+    let withheld = ignored.withheld();
+    let is_site = site::is_site(result);
     let is_own_source = ignored.packing.packer == Packer::OwnSite;
     if !is_own_source && (result.join(MANIFESTS).is_dir() || result.join(DEVELOPMENT_MANIFESTS).is_dir()) {
         bail!(
@@ -224,7 +226,9 @@ fn add_files(directory: &Path, files: &[File]) -> anyhow::Result<()> {
 fn copy(from: &Path, to: &Path, keeps: &mut dyn FnMut(&Path) -> bool) -> std::io::Result<()> {
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;
-        let (source, target, kind) = (entry.path(), to.join(entry.file_name()), entry.file_type()?);
+        let source = entry.path();
+        let target = to.join(entry.file_name());
+        let kind = entry.file_type()?;
         if !keeps(&source) {
             continue;
         }
@@ -255,13 +259,15 @@ async fn run(component: &Component, step: &Step, stdout: Stdio) -> anyhow::Resul
     // A driver finds the other files of a release from here.
     command.envs(std::env::current_exe().map(|binary| ("DHOW_BINARY", binary)));
     if let Some(environment) = recipe.setup.as_ref().filter(|setup| setup.step != *step).and_then(|it| it.virtual_env) {
-        let (environment, inherited) = (directory.join(environment), std::env::var_os("PATH").unwrap_or_default());
+        let environment = directory.join(environment);
+        let inherited = std::env::var_os("PATH").unwrap_or_default();
         let path = std::env::join_paths([environment.join("bin")].into_iter().chain(std::env::split_paths(&inherited)));
         command.env("PATH", path.context("adding the virtual environment to PATH")?).env("VIRTUAL_ENV", environment);
     }
     let mut child = command.spawn().with_context(|| format!("starting `sh` in `{}`", workdir.display()))?;
     let group = child.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)).map(ProcessGroup);
-    let (began, shown) = (Instant::now(), step.command.split(" --config ").next().unwrap_or_default());
+    let began = Instant::now();
+    let shown = step.command.split(" --config ").next().unwrap_or_default();
     let status = loop {
         let left = recipe.timeout.saturating_sub(began.elapsed());
         match tokio::time::timeout(left.min(REMINDER), child.wait()).await {

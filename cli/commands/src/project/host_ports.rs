@@ -61,7 +61,8 @@ fn local_root(global: &Global) -> Option<PathBuf> {
 /// and ConfigMaps that they use.
 pub(crate) async fn warn_if_closed(global: &Global, session: &Session, objects: &[Tree]) {
     let root = local_root(global);
-    let (mut named, mut settings) = (BTreeSet::new(), BTreeSet::new());
+    let mut named = BTreeSet::new();
+    let mut settings = BTreeSet::new();
     for object in objects {
         let namespace: &str = object["metadata"]["namespace"].as_str().unwrap_or(session.namespace.as_str());
         named.extend(in_objects([object]).into_iter().map(|port| (namespace, port)));

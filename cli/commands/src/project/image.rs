@@ -46,7 +46,8 @@ impl Image {
             Content::Spin(app) => app.programs.iter().map(|(id, program)| (id.clone(), &program[..])).collect(),
         };
         let serves_http = matches!(&content, Content::Spin(app) if app.serves_http);
-        let (mut entry, mut problem) = (serves_http.then_some(EntryPoint::Http), None);
+        let mut entry = serves_http.then_some(EntryPoint::Http);
+        let mut problem = None;
         for (name, program) in programs {
             let description = dhow_engine::describe(program).with_context(|| format!("`{name}`"))?;
             push::check(&format!("`{name}`"), program)?;

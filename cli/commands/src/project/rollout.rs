@@ -150,7 +150,8 @@ impl<'a> Rollout<'a> {
 
     /// Deletes a Job as soon as it has ended or runs nothing, because one that cannot start never ends.
     async fn remove_earlier_run(&self, at: &Location) -> anyhow::Result<()> {
-        let (client, mut has_said) = (&self.session.client, false);
+        let client = &self.session.client;
+        let mut has_said = false;
         let is_busy = |pod: &Tree| is_running(pod) && start_failure(pod).is_none();
         while let Some(job) = items(&client.get(&at.alone()).await?).first() {
             let pods = pods_of_job(at, job);
@@ -166,7 +167,8 @@ impl<'a> Rollout<'a> {
                 break;
             }
             if !std::mem::replace(&mut has_said, true) {
-                let (label, name) = (at.label(), &at.name);
+                let label = at.label();
+                let name = &at.name;
                 output::note(format!("waiting for the earlier run of {label}; `dhow delete job {name}` stops it"));
             }
             tokio::time::sleep(JOB_RETRY).await;

@@ -35,8 +35,10 @@ impl Application<'_> {
                     .join("` or `");
                 return Some(format!("{place}: the database's path is computed. Make sure that it is in `{mounts}`"));
             };
-            let (full, (folder, name)) = (absolute(&self.directory, &known.path), known.split());
-            let (new, place) = (self.new_folder_in(folder), self.only_place_of(&known.path).unwrap_or(place));
+            let full = absolute(&self.directory, &known.path);
+            let (folder, name) = known.split();
+            let new = self.new_folder_in(folder);
+            let place = self.only_place_of(&known.path).unwrap_or(place);
             let remedy = match name {
                 _ if mounts.iter().any(|mount| is_within(&full, &mount.path)) => return None,
                 DEFAULT => format!("In `k8s`, mount one as the volume `{DEFAULT}`"),

@@ -38,7 +38,9 @@ impl Known {
 impl Application<'_> {
     /// Reads the path at the start of the text. Returns `None` if even its first name is computed.
     pub(super) fn path_of(&self, text: &str) -> Option<Known> {
-        let (pattern, mut expression, mut is_whole) = (regex(PATH), first_argument(text), true);
+        let pattern = regex(PATH);
+        let mut expression = first_argument(text);
+        let mut is_whole = true;
         for _ in 0..=ASSIGNMENTS_MAX {
             let groups = pattern.captures(expression).filter(|_| !expression.contains(".."))?;
             if let Some(name) = groups.get(3) {
@@ -71,7 +73,8 @@ impl Application<'_> {
 
     /// Reads a path that starts from Python's `__file__`, also through variables such as `BASE_DIR`.
     pub(super) fn path_from_module(&self, hit: &Hit) -> Option<Known> {
-        let (mut file, mut text) = (hit.place.rsplit_once(':')?.0, first_argument(&hit.value).to_owned());
+        let mut file = hit.place.rsplit_once(':')?.0;
+        let mut text = first_argument(&hit.value).to_owned();
         let [variable, module_folder] = [VARIABLE, MODULE_FOLDER].map(regex);
         for _ in 0..=ASSIGNMENTS_MAX {
             if let Some(found) = module_folder.find(&text).map(|it| first_argument(it.as_str())) {
@@ -81,7 +84,8 @@ impl Application<'_> {
                 return self.path_of(&text.replacen(found, &format!("'{folder}'"), 1));
             }
             let groups = variable.captures(&text)?;
-            let (range, (origin, value)) = (groups.get(1)?.range(), self.only_value(&groups[2])?);
+            let range = groups.get(1)?.range();
+            let (origin, value) = self.only_value(&groups[2])?;
             text.replace_range(range, first_argument(value));
             file = origin;
         }
@@ -106,7 +110,8 @@ impl Application<'_> {
 
 /// Cuts the text at the end of its first expression.
 pub(super) fn first_argument(text: &str) -> &str {
-    let (mut depth, mut quote) = (0_usize, None);
+    let mut depth = 0_usize;
+    let mut quote = None;
     for (at, char) in text.char_indices() {
         match char {
             _ if quote.is_some() => quote = quote.filter(|quote| *quote != char),

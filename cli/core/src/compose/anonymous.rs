@@ -79,7 +79,9 @@ impl Service {
 
     /// Returns the claims and the workload of one replica.
     fn replica(&self, number: usize, claims: &[Tree]) -> Vec<Tree> {
-        let (mut objects, mut workload, name) = (Vec::new(), self.workload.clone(), object_name(&self.name));
+        let mut objects = Vec::new();
+        let mut workload = self.workload.clone();
+        let name = object_name(&self.name);
         let project = &self.workload["metadata"]["labels"][PROJECT_LABEL];
         for Volume { index, target } in &self.anonymous {
             let slot = format!("{}:{number}:{target}", self.name);

@@ -50,7 +50,8 @@ pub(super) fn container(context: &Context<'_>, service: &Node<'_>) -> Tree {
 pub(super) fn health(service: &Node<'_>) -> Option<Health> {
     let check = Some(service.get("healthcheck")).filter(Node::is_set)?;
     let seconds = |key| check.get(key).seconds().filter(|seconds| *seconds > 0).unwrap_or(HEALTH_SECONDS_DEFAULT);
-    let (interval, timeout) = (seconds("interval"), seconds("timeout"));
+    let interval = seconds("interval");
+    let timeout = seconds("timeout");
     let retries = check.get("retries").count().filter(|count| *count > 0).unwrap_or(HEALTH_RETRIES_DEFAULT);
     let start_period = check.get("start_period").seconds().unwrap_or(0);
     let test = check.get("test");
@@ -122,7 +123,8 @@ pub(super) fn environment(context: &Context<'_>, service: &Node<'_>) -> Variable
 
 fn resources(service: &Node<'_>) -> Tree {
     let section = service.get("deploy").get("resources");
-    let (limits, reservations) = (section.get("limits"), section.get("reservations"));
+    let limits = section.get("limits");
+    let reservations = section.get("reservations");
     let cpus = |node: &Node<'_>| {
         let parse =
             |text: &str| Quantity::parse(text).ok().filter(|it| text.parse::<f64>().is_ok() && !it.is_negative());

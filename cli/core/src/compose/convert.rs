@@ -129,7 +129,8 @@ impl Context<'_> {
 
 /// Converts a project, or returns all of its faults.
 pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -> Result<Plan, Vec<Diagnostic>> {
-    let (report, unreported) = (Report::default(), Report::default());
+    let report = Report::default();
+    let unreported = Report::default();
     let root = Node::root(&project.model, &report);
     root.get("name").text();
     root.get("version").ignore("the key is obsolete");
@@ -146,7 +147,8 @@ pub fn convert(project: &Project, selection: &Selection<'_>, read: Reader<'_>) -
     let [defined, enabled] = [all.entries(), enabled(&all, selection, &profiles)].map(|services| -> Vec<_> {
         services.into_iter().map(|(name, node)| Selected { name, node, dependencies: Vec::new() }).collect()
     });
-    let (defined, enabled) = (&defined[..], &enabled[..]);
+    let defined = &defined[..];
+    let enabled = &enabled[..];
     let context = Context { project, read, selection, root: root.clone(), defined, enabled, used: RefCell::default() };
     let mut plan = Plan {
         selected: services.iter().map(|service| service.name.to_owned()).collect(),
@@ -206,7 +208,8 @@ fn add_service(plan: &mut Plan, context: &Context<'_>, service: &Selected<'_>, i
             "a service's name has at most 63 letters, digits, `-`, `_` and `.`, with a letter or digit at each end",
         );
     }
-    let (mut mounts, network) = (Mounts::of(context, name, node), Network::of(context, service));
+    let mut mounts = Mounts::of(context, name, node);
+    let network = Network::of(context, service);
     let health = container::health(node);
     let mut container = container::container(context, node);
     container["name"] = json!(object_name(name));
@@ -269,7 +272,8 @@ fn add_objects(plan: &mut Plan, service: &Node<'_>, objects: Vec<Tree>) {
             None => plan.objects.push(object),
             Some(known) if *known == object => {}
             Some(_) => {
-                let (kind, name) = (object["kind"].as_str().unwrap_or_default(), name.as_str().unwrap_or_default());
+                let kind = object["kind"].as_str().unwrap_or_default();
+                let name = name.as_str().unwrap_or_default();
                 service.error(format!("two names both become the {kind} `{name}`: rename one"));
             }
         }
@@ -279,7 +283,8 @@ fn add_objects(plan: &mut Plan, service: &Node<'_>, objects: Vec<Tree>) {
 fn replicas(service: &Node<'_>) -> usize {
     let deploy = service.get("deploy");
     deploy.get("mode").parse("`replicated`, the only supported mode", |text| (text == "replicated").then_some(()));
-    let (replicas, scale) = (deploy.get("replicas").count(), service.get("scale").count());
+    let replicas = deploy.get("replicas").count();
+    let scale = service.get("scale").count();
     if replicas.is_some() && scale.is_some() && replicas != scale {
         service.get("scale").error("differs from `deploy.replicas`: set only one");
     }

@@ -38,8 +38,10 @@ pub(super) fn image(context: &Context<'_>, service: &str, node: &Node<'_>) -> Op
         key.error(format!("{why}\nhint: {}", external_hint(service)));
         None
     };
-    let (image, build) = (node.get("image"), node.get("build"));
-    let (platform, runtime) = (node.get("platform"), node.get("runtime"));
+    let image = node.get("image");
+    let build = node.get("build");
+    let platform = node.get("platform");
+    let runtime = node.get("runtime");
     let is_wasm = platform.text().map(|name| name.contains("wasm") || name.starts_with("wasi"));
     if is_wasm == Some(false) {
         return refuse(&platform, "only WebAssembly runs in the cluster: the platform must be `wasi/wasm`");

@@ -213,7 +213,8 @@ pub fn external_objects(project: &Project) -> Vec<(&'static str, String)> {
 
 /// Returns the name of a definition's object, and whether it exists already.
 fn identity(definition: &Node<'_>, key: &str) -> (String, bool) {
-    let (name, is_external) = (given_name(definition, key), definition.get("external").flag().unwrap_or(false));
+    let name = given_name(definition, key);
+    let is_external = definition.get("external").flag().unwrap_or(false);
     (if is_external && dhow_api::validate::is_subdomain(&name) { name } else { object_name(&name) }, is_external)
 }
 
@@ -257,8 +258,10 @@ fn copy(read: Reader<'_>, project: &Path, source: &Path) -> Result<Vec<(String, 
     let real_path = |path| if let Ok(Entry::Directory(listing)) = read(path) { Some(listing.real_path) } else { None };
     let allowed = [project, source].map(real_path);
     let is_allowed = |target: &Path| allowed.iter().flatten().any(|root| target.starts_with(root));
-    let (mut files, mut pending) = (Vec::new(), vec![String::new()]);
-    let (mut entries, mut size) = (0, 0);
+    let mut files = Vec::new();
+    let mut pending = vec![String::new()];
+    let mut entries = 0;
+    let mut size = 0;
     while let Some(relative) = pending.pop() {
         let path = if relative.is_empty() { source.to_owned() } else { source.join(&relative) };
         match read(&path).map_err(|why| format!("{}: {why}", path.display()))? {
@@ -296,7 +299,8 @@ mod tests {
     fn a_bind_mount_follows_no_link_out_of_the_project() {
         for (target, is_copied) in [("/project/file", true), ("/mounted/file", true), ("/project-2/key", false)] {
             let read = |path: &Path| {
-                let (names, links) = (vec!["link".to_owned()], vec![("link".to_owned(), target.into())]);
+                let names = vec!["link".to_owned()];
+                let links = vec![("link".to_owned(), target.into())];
                 let listing = Listing { names, real_path: path.to_owned(), links };
                 Ok(if path.ends_with("link") { Entry::File(Vec::new()) } else { Entry::Directory(listing) })
             };

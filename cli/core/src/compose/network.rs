@@ -120,7 +120,8 @@ fn shared_name(context: &Context<'_>, service: &Selected<'_>, alias: &str) -> Op
 /// Returns the names that a service can share, each with its networks. A `container_name` is unique, and a link's
 /// alias means one service to the service that declares it.
 fn aliases<'a>(service: &Selected<'a>) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
-    let (mut aliases, tree) = (BTreeMap::<_, BTreeSet<_>>::new(), service.node.raw());
+    let mut aliases = BTreeMap::<_, BTreeSet<_>>::new();
+    let tree = service.node.raw();
     for network in networks(tree) {
         let given = tree["networks"][network]["aliases"].as_array().into_iter().flatten().chain([&tree["hostname"]]);
         for alias in given.filter_map(Tree::as_str).chain([service.name]) {
@@ -300,7 +301,8 @@ fn published_port(entry: &Node<'_>) -> Option<PublishedPort> {
     if host_ip.is_some() && range.is_empty() {
         entry.error("a port with a host address needs a published port");
     }
-    let (protocol, target) = (entry.get("protocol").parse("tcp or udp", protocol), entry.get("target"));
+    let protocol = entry.get("protocol").parse("tcp or udp", protocol);
+    let target = entry.get("target");
     target.required_text();
     let target = target.parse("a port from 1 to 65535", |text| text.parse().ok().filter(|port| *port > 0))?;
     let protocol = protocol.unwrap_or("TCP");

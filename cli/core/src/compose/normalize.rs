@@ -201,7 +201,8 @@ fn ports(item: &Tree) -> Result<Vec<Tree>, String> {
         return Err(fault("the ranges differ in length".to_owned()));
     }
     let entry = |(target, published): (&u16, &String)| {
-        let (target, protocol) = (target.to_string(), protocol.to_lowercase());
+        let target = target.to_string();
+        let protocol = protocol.to_lowercase();
         let fields = [("target", target.as_str()), ("published", published), ("host_ip", ip), ("protocol", &protocol)];
         fields.into_iter().filter(|(_, value)| !value.is_empty()).collect()
     };

@@ -57,7 +57,8 @@ pub(super) fn enabled<'a>(
 
 /// Returns the services to start, each after its dependencies.
 pub(super) fn select<'a>(services: &Node<'a>, selection: &Selection<'_>, profiles: &[String]) -> Vec<Selected<'a>> {
-    let (all, enabled) = (services.entries(), enabled(services, selection, profiles));
+    let all = services.entries();
+    let enabled = enabled(services, selection, profiles);
     let mut search = Search { services, enabled, path: Vec::new(), order: Vec::new() };
     for (name, node) in search.enabled.clone() {
         if selection.services.is_empty() || selection.services.iter().any(|wanted| wanted == name) {

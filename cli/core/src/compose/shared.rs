@@ -36,7 +36,8 @@ impl SharedVolume {
 
     /// Returns the PersistentVolume to link to, if there is one. An error says why it cannot be linked.
     pub fn source<'a>(&self, volumes: &'a [Tree]) -> Result<Option<&'a Tree>, String> {
-        let (name, found) = (&self.name, self.among(volumes));
+        let name = &self.name;
+        let found = self.among(volumes);
         let Some(first) = found.first() else { return Ok(None) };
         let namespace = namespace_of(first);
         if let Some(other) = found.iter().find(|other| !has_same_data(first, other)) {
@@ -61,7 +62,8 @@ impl SharedVolume {
     pub fn link(&self, source: &Tree, namespace: &str) -> Tree {
         let mut spec = source["spec"].clone();
         spec["claimRef"] = json!({"namespace": namespace, "name": self.claim});
-        let (annotations, finalizers) = (&source["metadata"]["annotations"], &source["metadata"]["finalizers"]);
+        let annotations = &source["metadata"]["annotations"];
+        let finalizers = &source["metadata"]["finalizers"];
         let metadata = json!({"generateName": "compose-", "annotations": annotations, "finalizers": finalizers});
         json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata, "spec": spec})
     }

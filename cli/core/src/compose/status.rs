@@ -125,7 +125,8 @@ pub fn mounts(workload: &Tree, kind: &str, name: &str) -> bool {
 pub fn rows(pods: &[Tree], services: &[Tree], now: Time) -> Vec<Vec<String>> {
     let mut rows = vec![["NAME", "SERVICE", "STATUS", "RESTARTS", "AGE", "PORTS"].map(str::to_owned).into()];
     for pod in pods {
-        let (container, status) = (&pod["spec"]["containers"][0], &pod["status"]["containerStatuses"][0]);
+        let container = &pod["spec"]["containers"][0];
+        let status = &pod["status"]["containerStatuses"][0];
         let own = services.iter().filter(|service| service_of(service) == service_of(pod));
         let mut ports: Vec<_> = own
             .flat_map(|service| open_ports(service).unwrap_or_else(|port| vec![format!("{port} is in use")]))
@@ -139,7 +140,8 @@ pub fn rows(pods: &[Tree], services: &[Tree], now: Time) -> Vec<Vec<String>> {
             _ if state["terminated"].is_object() => format!("Exited ({})", state["terminated"]["exitCode"]),
             _ => state["waiting"]["reason"].as_str().unwrap_or("Pending").to_owned(),
         };
-        let (name, restarts) = (text(&pod["metadata"]["name"]), status["restartCount"].as_u64().unwrap_or(0));
+        let name = text(&pod["metadata"]["name"]);
+        let restarts = status["restartCount"].as_u64().unwrap_or(0);
         let age = text(&table::age(pod, now)).to_owned();
         rows.push(vec![
             name.to_owned(),

@@ -144,7 +144,9 @@ fn probe(probe: &Tree) -> String {
     }
     if http.is_object() {
         let scheme = text(&http["scheme"]).to_lowercase();
-        let (host, port, path) = (text(&http["host"]), scalar(&http["port"]), text(&http["path"]));
+        let host = text(&http["host"]);
+        let port = scalar(&http["port"]);
+        let path = text(&http["path"]);
         let slash = if path.starts_with('/') || path.is_empty() { "" } else { "/" };
         return format!("http-get {scheme}://{host}:{port}{slash}{path} {often}");
     }
@@ -171,7 +173,8 @@ fn environment(page: &mut Page, container: &Tree, place: ContainerContext<'_>) {
             "" => String::new(),
             prefix => format!(" with prefix '{prefix}'"),
         };
-        let (name, optional) = (text(&reference["name"]), reference["optional"] == true);
+        let name = text(&reference["name"]);
+        let optional = reference["optional"] == true;
         page.line(3, format!("{name}\t{kind}{prefix}\tOptional: {optional}"));
     }
     let variables = list(&container["env"]);
@@ -202,11 +205,15 @@ fn value(variable: &Tree, container: &Tree, place: ContainerContext<'_>) -> Stri
         return format!("{} ({})", amount(resource, container), text(&resource["resource"]));
     }
     if secret.is_object() {
-        let (key, name, optional) = (text(&secret["key"]), text(&secret["name"]), secret["optional"] == true);
+        let key = text(&secret["key"]);
+        let name = text(&secret["name"]);
+        let optional = secret["optional"] == true;
         return format!("<set to the key '{key}' in secret '{name}'>\tOptional: {optional}");
     }
     if config.is_object() {
-        let (key, name, optional) = (text(&config["key"]), text(&config["name"]), config["optional"] == true);
+        let key = text(&config["key"]);
+        let name = text(&config["name"]);
+        let optional = config["optional"] == true;
         return format!("<set to the key '{key}' of config map '{name}'>\tOptional: {optional}");
     }
     if file.is_object() {

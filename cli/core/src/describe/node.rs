@@ -23,7 +23,8 @@ pub(super) fn around(node: &Tree) -> Vec<String> {
 
 pub(super) fn node(page: &mut Page, object: &Object<'_>) {
     let node = object.tree;
-    let (spec, status) = (&node["spec"], &node["status"]);
+    let spec = &node["spec"];
+    let status = &node["status"];
     names(page, node);
     let mut roles: Vec<&str> = meta::labels(node).filter_map(|(key, _)| key.strip_prefix(ROLE)).collect();
     roles.sort_unstable();
@@ -141,7 +142,8 @@ fn pods(page: &mut Page, object: &Object<'_>) {
             [("requests", "cpu"), ("limits", "cpu"), ("requests", "memory"), ("limits", "memory")]
                 .map(|(kind, resource)| allocatable.share(resource, of_pod(pod, kind, resource)));
         let age = age(&pod["metadata"]["creationTimestamp"], object.now);
-        let (namespace, name) = (meta::namespace(pod), meta::name(pod));
+        let namespace = meta::namespace(pod);
+        let name = meta::name(pod);
         page.line(1, format!("{namespace}\t{name}\t\t{cpu}\t{cpu_max}\t{memory}\t{memory_max}\t{age}"));
     }
     page.line(0, "Allocated resources:");

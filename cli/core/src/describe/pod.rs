@@ -10,7 +10,8 @@ use dhow_types::ColdSort;
 
 pub(super) fn pod(page: &mut Page, object: &Object<'_>) {
     let tree = object.tree;
-    let (spec, status) = (&tree["spec"], &tree["status"]);
+    let spec = &tree["spec"];
+    let status = &tree["status"];
     names(page, tree);
     for (title, value) in [
         ("Priority", &spec["priority"]),
@@ -79,7 +80,8 @@ fn phase(page: &mut Page, object: &Object<'_>) {
 
 /// The template of a workload's pods.
 pub(super) fn template(page: &mut Page, template: &Tree) {
-    let (metadata, spec) = (&template["metadata"], &template["spec"]);
+    let metadata = &template["metadata"];
+    let spec = &template["spec"];
     page.line(0, "Pod Template:");
     labels(page, "  Labels", &metadata["labels"]);
     if metadata["annotations"].as_object().is_some_and(|annotations| !annotations.is_empty()) {

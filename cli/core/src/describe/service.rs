@@ -10,7 +10,8 @@ const ENDPOINTS_MAX: usize = 3;
 
 /// Where its endpoints are.
 pub(super) fn slices(service: &Tree) -> Vec<String> {
-    let (namespace, name) = (meta::namespace(service), meta::name(service));
+    let namespace = meta::namespace(service);
+    let name = meta::name(service);
     vec![format!(
         "/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?labelSelector=kubernetes.io%2Fservice-name%3D{name}"
     )]

@@ -34,7 +34,8 @@ fn pod_selector(object: &Tree) -> String {
 
 pub(super) fn deployment(page: &mut Page, object: &Object<'_>) {
     let tree = object.tree;
-    let (spec, status) = (&tree["spec"], &tree["status"]);
+    let spec = &tree["spec"];
+    let status = &tree["status"];
     names(page, tree);
     page.line(0, format!("CreationTimestamp:\t{}", time(&tree["metadata"]["creationTimestamp"])));
     labels(page, "Labels", &tree["metadata"]["labels"]);
@@ -53,7 +54,8 @@ pub(super) fn deployment(page: &mut Page, object: &Object<'_>) {
     page.line(0, format!("MinReadySeconds:\t{}", number(&spec["minReadySeconds"])));
     let rolling = &spec["strategy"]["rollingUpdate"];
     if rolling.is_object() {
-        let (unavailable, surge) = (scalar(&rolling["maxUnavailable"]), scalar(&rolling["maxSurge"]));
+        let unavailable = scalar(&rolling["maxUnavailable"]);
+        let surge = scalar(&rolling["maxSurge"]);
         page.line(0, format!("RollingUpdateStrategy:\t{unavailable} max unavailable, {surge} max surge"));
     }
     pod::template(page, &spec["template"]);
@@ -68,7 +70,8 @@ pub(super) fn deployment(page: &mut Page, object: &Object<'_>) {
 
 fn named_sets(sets: &[&Tree]) -> String {
     let named = |set: &&Tree| {
-        let (made, wanted) = (number(&set["status"]["replicas"]), number(&set["spec"]["replicas"]));
+        let made = number(&set["status"]["replicas"]);
+        let wanted = number(&set["spec"]["replicas"]);
         format!("{} ({made}/{wanted} replicas created)", meta::name(set))
     };
     if sets.is_empty() { NONE.to_owned() } else { sets.iter().map(named).collect::<Vec<_>>().join(", ") }
@@ -95,7 +98,8 @@ pub(super) fn replica_set(page: &mut Page, object: &Object<'_>) {
     labels(page, "Labels", &tree["metadata"]["labels"]);
     annotations(page, "Annotations", &tree["metadata"]["annotations"]);
     controller(page, tree);
-    let (current, desired) = (number(&tree["status"]["replicas"]), number(&tree["spec"]["replicas"]));
+    let current = number(&tree["status"]["replicas"]);
+    let desired = number(&tree["spec"]["replicas"]);
     page.line(0, format!("Replicas:\t{current} current / {desired} desired"));
     let pods: Vec<&Tree> = object.related(0).iter().filter(|pod| is_controlled_by(pod, tree)).collect();
     let [running, waiting, succeeded, failed] = ["Running", "Pending", "Succeeded", "Failed"]

@@ -184,7 +184,8 @@ impl Observation {
             ),
         };
         let answer = self.answer.as_ref().map(|(port, bytes)| {
-            let (request, text) = (format!("`GET {}` on port {port}", run.path(*port)), String::from_utf8_lossy(bytes));
+            let request = format!("`GET {}` on port {port}", run.path(*port));
+            let text = String::from_utf8_lossy(bytes);
             match text.strip_prefix("HTTP/").and_then(|rest| rest.split(' ').nth(1)?.parse::<u16>().ok()) {
                 Some(status @ 400..500) if run.probe.as_ref().is_some_and(|probe| probe.0 == *port) => {
                     (Level::Change, format!("answers {request} with {status}, so its readiness probe would fail"))

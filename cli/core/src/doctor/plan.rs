@@ -92,7 +92,8 @@ impl Plan {
     }
 
     fn run(&mut self, object: &Tree, template: &Tree, built: &[&str]) -> Run {
-        let (name, spec) = (meta::name(object), &template["spec"]);
+        let name = meta::name(object);
+        let spec = &template["spec"];
         let ordinal = self.runs.iter().filter(|run| run.label.ends_with(&format!("/{name}"))).count();
         let mut run = Run {
             label: format!("{}/{name}", meta::kind(object).to_lowercase()),
@@ -120,7 +121,8 @@ impl Plan {
     }
 
     fn volume(&mut self, volume: &Tree, run: &mut Run) -> Tree {
-        let (name, has) = (meta::text(volume, "name"), |source: &&str| volume[*source].is_object());
+        let name = meta::text(volume, "name");
+        let has = |source: &&str| volume[*source].is_object();
         if let Some(source) = ["configMap", "secret", "projected", "downwardAPI"].into_iter().find(has) {
             return json!({"name": name, source: volume[source]});
         }

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn builds_stop_sooner_for_files_that_the_user_has_not_edited() {
-        let (source, generated) = (PathBuf::from("main.rs"), PathBuf::from("version.rs"));
+        let source = PathBuf::from("main.rs");
+        let generated = PathBuf::from("version.rs");
         let mut guard = LoopGuard::default();
         for (changed, builds) in [(&[&generated][..], 3), (&[&generated, &source], 10), (&[&generated], 3)] {
             assert_eq!(guard.edited(&[&source], PROMPT), None);

@@ -140,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_configuration_change_replaces_only_the_pods_that_use_it() {
-        let (before, after) = (adjusted(false, "hello").1, adjusted(false, "hi").1);
+        let before = adjusted(false, "hello").1;
+        let after = adjusted(false, "hi").1;
         assert!(before[1] != after[1] && before[2] == after[2]);
         assert_eq!(before[1]["spec"]["revisionHistoryLimit"], 0);
     }

@@ -67,7 +67,8 @@ pub fn choose(objects: &[Tree], service: Option<&str>, is_handler: impl Fn(&str)
 
 /// Returns how to reach an Ingress or a Service, as the cluster has stored it.
 pub fn directions(object: &Tree) -> Vec<String> {
-    let (spec, name) = (&object["spec"], name_of(object));
+    let spec = &object["spec"];
+    let name = name_of(object);
     let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
     let point = &object["status"]["loadBalancer"]["ingress"][0];
     let ip = point["ip"].as_str().map(|ip| if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() });

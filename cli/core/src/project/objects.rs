@@ -69,7 +69,8 @@ pub fn is_before_rollout(object: &Tree) -> bool {
 
 fn default_objects(name: &str) -> [Tree; 2] {
     let shape = RunOptions { is_internal: true, ..RunOptions::default() };
-    let (name, image) = (name.to_owned(), name.to_owned());
+    let name = name.to_owned();
+    let image = name.clone();
     let application = Application { name, image, shape, env: BTreeMap::new(), restarted_at: None };
     [application.deployment(), application.service()]
 }

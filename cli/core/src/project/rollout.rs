@@ -12,7 +12,8 @@ pub fn is_workload(object: &Tree) -> bool {
 
 /// Checks that all Pods are up to date and available. A rollout that waits for the user counts as complete.
 pub fn is_complete(workload: &Tree) -> bool {
-    let (spec, status) = (&workload["spec"], &workload["status"]);
+    let spec = &workload["spec"];
+    let status = &workload["status"];
     let count = |field: &str| status[field].as_i64().unwrap_or(0);
     let strategy = &spec["updateStrategy"];
     let is_partitioned = strategy["rollingUpdate"]["partition"].as_i64() > Some(0);
@@ -41,7 +42,8 @@ pub fn is_serving(pod: &Tree) -> bool {
 
 /// Explains the delay of a Pod that waits for optimized code.
 pub fn code_wait(pod: &Tree) -> Option<String> {
-    let (name, max_s) = (dhow_api::meta::name(pod), code::WAIT_MAX_MS / 1000);
+    let name = dhow_api::meta::name(pod);
+    let max_s = code::WAIT_MAX_MS / 1000;
     (dhow_api::meta::condition(pod, code::CONDITION)?["reason"] == code::WAITING)
         .then(|| format!("Pod {name} waits up to {max_s} s for optimized code, while the old Pods serve"))
 }

@@ -140,7 +140,8 @@ impl Extras {
         }
         let claims = self.volumes.iter().map(|it| (it, json!({"persistentVolumeClaim": {"claimName": it.name}})));
         let secrets = self.secrets.iter().map(|it| (it, json!({"secret": {"secretName": it.name}})));
-        let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
+        let mut volumes = Vec::new();
+        let mut mounts = Vec::new();
         for (mount, mut volume) in claims.chain(secrets).filter(|(mount, _)| mount.path.is_some()) {
             // Programs find a claim by its volume's name. That of a Secret must differ from those of all claims.
             volume["name"] = json!(if volume["secret"].is_null() {

@@ -140,7 +140,8 @@ impl Loader {
                     }
                     return self.set_key(key);
                 }
-                let (style, merge_tag) = (self.style(&text, style), self.merge_tag(tag.as_deref()));
+                let style = self.style(&text, style);
+                let merge_tag = self.merge_tag(tag.as_deref());
                 let value = scalar(text, style, tag.as_deref().filter(|_| merge_tag.is_none()))?;
                 (tagged(value, merge_tag), anchor)
             }

@@ -121,7 +121,8 @@ impl Conditions {
     }
 
     fn hold_in<'a>(&'a self, scope: &Scope<'a>) -> Result<bool, String> {
-        let (mut left, mut wrong) = (CONDITIONS_COST_MAX, Vec::new());
+        let mut left = CONDITIONS_COST_MAX;
+        let mut wrong = Vec::new();
         for expression in &self.expressions {
             match expression.evaluate(scope, &mut left) {
                 Outcome::Value(Value::Bool(false)) => return Ok(false),

@@ -94,9 +94,11 @@ impl Checker<'_> {
                 Type::list(joined.unwrap_or_else(|| self.fresh()))
             }
             Kind::Map(entries) => {
-                let (mut keys, mut values) = (None, None);
+                let mut keys = None;
+                let mut values = None;
                 for entry in entries {
-                    let (key, value) = (self.check(&mut entry.key), self.check_item(&mut entry.item));
+                    let key = self.check(&mut entry.key);
+                    let value = self.check_item(&mut entry.item);
                     (keys, values) = (Some(self.join(keys, key)), Some(self.join(values, value)));
                 }
                 Type::map(keys.unwrap_or_else(|| self.fresh()), values.unwrap_or_else(|| self.fresh()))
@@ -197,7 +199,8 @@ impl Checker<'_> {
             let found = self.check_item(item);
             let expected = object.field(field).unwrap_or(Type::Dyn);
             if !self.assign(&expected, &found) {
-                let (expected, found) = (expected.checker_name(), found.checker_name());
+                let expected = expected.checker_name();
+                let found = found.checker_name();
                 let message =
                     format!("expected type of field '{field}' is '{expected}' but provided type is '{found}'");
                 self.issue(item.value.at, message);

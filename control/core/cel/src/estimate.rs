@@ -86,7 +86,8 @@ struct Entries {
 
 impl Entries {
     fn or(this: Option<Entries>, other: Option<Entries>) -> Option<Entries> {
-        let (this, other) = (this?, other?);
+        let this = this?;
+        let other = other?;
         Some(Entries { key: this.key.or(other.key), value: this.value.or(other.value), ..this })
     }
 }
@@ -343,7 +344,8 @@ impl<'r> Estimator<'r> {
             "_==_" | "_!=_" => (compared(size(0), size(1)), None),
             "_<_" | "_<=_" | "_>_" | "_>=_" if is_text => (compared(size(0), size(1)), None),
             "slice" => {
-                let (begin, end) = (number(args.first()).unwrap_or(0), number(args.get(1)).unwrap_or(own.max));
+                let begin = number(args.first()).unwrap_or(0);
+                let end = number(args.get(1)).unwrap_or(own.max);
                 made(1.0, Bounds::exactly(end.saturating_sub(begin)))
             }
             "lists.range" => made(1.0, Bounds::exactly(number(args.first()).unwrap_or(u64::MAX))),
@@ -366,9 +368,12 @@ impl<'r> Estimator<'r> {
     }
 
     fn fold<'e>(&mut self, expr: &'e Expr, fold: &'e Fold) -> Node<'e> {
-        let (range, init) = (self.visit(&fold.range), self.visit(&fold.init));
+        let range = self.visit(&fold.range);
+        let init = self.visit(&fold.init);
         let depth = self.locals.len();
-        let (path, size, entries) = (init.path.clone(), init.size, init.entries);
+        let path = init.path.clone();
+        let size = init.size;
+        let entries = init.entries;
         self.locals.push(Local { name: fold.accumulator.clone(), path, size, entries });
         let is_list = range.entries.map_or(matches!(range.ty, Type::List(_)), |entries| entries.is_list);
         let mut add = |name: &str, is_value: bool| {
@@ -390,7 +395,8 @@ impl<'r> Estimator<'r> {
         let result = self.visit(&fold.result);
         self.locals.truncate(depth);
         let count = self.size(&range);
-        let (mut size, mut entries) = (None, None);
+        let mut size = None;
+        let mut entries = None;
         match &fold.init.kind {
             Kind::Literal(_) => size = init.size,
             Kind::List(_) | Kind::Map(_) => (size, entries) = (Some(count), step.entries),
@@ -406,7 +412,9 @@ impl<'r> Estimator<'r> {
     fn binding<'e>(&mut self, expr: &'e Expr, fold: &'e Fold) -> Node<'e> {
         let init = self.visit(&fold.init);
         let depth = self.locals.len();
-        let (path, size, entries) = (init.path.clone(), init.size, init.entries);
+        let path = init.path.clone();
+        let size = init.size;
+        let entries = init.entries;
         self.locals.push(Local { name: fold.accumulator.clone(), path, size, entries });
         let result = self.visit(&fold.result);
         self.locals.truncate(depth);

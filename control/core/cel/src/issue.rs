@@ -39,7 +39,8 @@ impl Issues {
             // A place that is none has these numbers upstream.
             return write!(f, "ERROR: <input>:-1:0: {}", issue.message);
         };
-        let (mut row, mut column) = (1, 0);
+        let mut row = 1;
+        let mut column = 0;
         for c in self.text.chars().take(at as usize) {
             (row, column) = if c == '\n' { (row + 1, 0) } else { (row, column + 1) };
         }

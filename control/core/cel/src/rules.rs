@@ -89,7 +89,8 @@ impl Node {
         let decl = if rules.is_empty() { None } else { Decl::of(values, resource, "selfType") };
         let env = env_of(decl.as_ref().map_or(&Type::Dyn, |decl| &decl.ty), false);
         let child = |of: Option<&Tree>, values: Option<&Tree>| {
-            let (of, values) = (of?, values?);
+            let of = of?;
+            let values = values?;
             has_rules(of).then(|| Node::compile(of, values, Resource::Part))
         };
         let entries =
@@ -155,7 +156,9 @@ fn compile(env: &Env, text: &str, ty: &Type) -> Result<Program, String> {
 
 /// The path `.spec['a.b']` as faults have it: `spec.a.b`, with brackets around the keys of maps.
 fn field_path(path: &str, schema: &Tree) -> Option<String> {
-    let (mut plain, mut rest, mut schema) = (String::new(), path.trim(), schema);
+    let mut plain = String::new();
+    let mut rest = path.trim();
+    let mut schema = schema;
     while !rest.is_empty() {
         let (name, behind) = if let Some(quoted) = rest.strip_prefix("['") {
             let end = quoted.find("']")?;

@@ -221,7 +221,8 @@ pub fn escape(name: &str) -> Option<String> {
     if is_reserved(name) {
         return Some(format!("__{name}__"));
     }
-    let (mut escaped, mut rest) = (String::with_capacity(name.len()), name);
+    let mut escaped = String::with_capacity(name.len());
+    let mut rest = name;
     while let Some(c) = rest.chars().next() {
         match ESCAPES.iter().find(|(piece, _)| rest.starts_with(piece)) {
             Some((piece, word)) => {
@@ -243,7 +244,8 @@ pub(crate) fn unescape(name: &str) -> Option<Cow<'_, str>> {
     if !name.contains("__") {
         return Some(Cow::Borrowed(name));
     }
-    let (mut plain, mut rest) = (String::with_capacity(name.len()), name);
+    let mut plain = String::with_capacity(name.len());
+    let mut rest = name;
     while let Some(begin) = rest.find("__") {
         let word = rest[begin + 2..].split("__").next().unwrap_or_default();
         let is_closed = rest[begin + 2 + word.len()..].starts_with("__");

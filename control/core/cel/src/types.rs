@@ -241,7 +241,9 @@ pub(crate) fn read(text: &str) -> Type {
 
 /// Splits at the commas that stand in no brackets.
 pub(crate) fn split(text: &str) -> Vec<&str> {
-    let (mut parts, mut depth, mut begin) = (Vec::new(), 0, 0);
+    let mut parts = Vec::new();
+    let mut depth = 0;
+    let mut begin = 0;
     for (at, c) in text.char_indices() {
         match c {
             '(' => depth += 1,

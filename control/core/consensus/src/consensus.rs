@@ -394,13 +394,15 @@ impl Consensus {
         let hard = &tail.hard_state;
         let hard_state = HardState { term: hard.term, vote: hard.vote, commit: hard.commit };
         let reads = ready.take_read_states();
-        let (number, needs_disk) = (ready.number(), ready.must_sync());
+        let number = ready.number();
+        let needs_disk = ready.must_sync();
         let committed = ready.take_committed_entries();
         let messages = ready.take_persisted_messages();
         let entries: Vec<_> = ready.take_entries().into_iter().map(from_engine).collect();
         if let Some((position, members)) = &install {
             assert!(entries.is_empty(), "no message is stepped between a snapshot and its Ready");
-            let (position, members) = (*position, members.clone());
+            let position = *position;
+            let members = members.clone();
             out.push(Out::Install(Install { number, position, members, hard_state }));
         } else if needs_disk {
             out.push(Out::Persist(Persist { number, entries, hard_state }));
@@ -448,7 +450,8 @@ impl Consensus {
         self.reads.retry_all();
         self.proposals.release();
         if now.0 == Role::Removed {
-            let (ended, reads) = (self.proposals.end_all(), self.reads.end_all());
+            let ended = self.proposals.end_all();
+            let reads = self.reads.end_all();
             end(ended, reads, Refusal::Removed, out);
         }
         out.push(Out::Role { role: now.0, term: now.1 });
@@ -467,7 +470,8 @@ impl Consensus {
             let own = self.life.own(&entry.context);
             self.is_awaited |= own.is_none() && !entry.context.is_empty();
             let id = own.filter(|id| self.proposals.finish(*id));
-            let (index, term) = (entry.index, entry.term);
+            let index = entry.index;
+            let term = entry.term;
             let (data, members) = match from_engine(entry) {
                 entry if entry.kind == EntryKind::Members => (Bytes::new(), self.change_members(index, &entry.data)),
                 entry => (entry.data, None),

@@ -150,7 +150,8 @@ impl PeerMessage {
             }
             TRANSFER => Self::Transfer { to: Some(rest.word()?).filter(|to| *to != 0) },
             REMOVED => {
-                let (term, index) = (rest.word()?, rest.word()?);
+                let term = rest.word()?;
+                let index = rest.word()?;
                 Self::Removed { term, by: Position { index, term: rest.word()? } }
             }
             _ => return None,

@@ -117,7 +117,10 @@ impl Members {
             let ids = ids.as_chunks::<8>().0.iter().map(|id| u64::from_le_bytes(*id));
             Some(ids.collect::<Vec<u64>>())
         };
-        let (voters, learners, voters_outgoing, learners_next) = (list()?, list()?, list()?, list()?);
+        let voters = list()?;
+        let learners = list()?;
+        let voters_outgoing = list()?;
+        let learners_next = list()?;
         let members = Self { voters, learners, voters_outgoing, learners_next, auto_leave: auto_leave == 1 };
         rest.is_empty().then_some(members)
     }

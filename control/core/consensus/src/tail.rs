@@ -110,7 +110,8 @@ impl Tail {
     /// `needed` counts by other bytes.
     pub(crate) fn forget(&mut self, applied: u64, needed: u64, max: LagMax) {
         while let Some(first) = self.entries.front() {
-            let (len, bytes) = (self.entries.len(), self.bytes);
+            let len = self.entries.len();
+            let bytes = self.bytes;
             let beyond = len > max.entries || bytes > max.bytes;
             let stays = if first.index > needed { bytes <= max.needed_bytes } else { !beyond };
             if first.index > applied || stays {

@@ -196,7 +196,9 @@ impl Cache {
 
     /// Brings the indexes up to date. Most changes move nothing, and to find that out costs less than to do it anew.
     fn link(&mut self, seen: &Seen, revision: Revision) {
-        let (key, old, new) = (&seen.key, seen.old.as_ref(), seen.new.as_ref());
+        let key = &seen.key;
+        let old = seen.old.as_ref();
+        let new = seen.new.as_ref();
         if let Some(uid) = seen.ended() {
             self.by_uid.remove(uid);
         }
@@ -258,7 +260,8 @@ impl Cache {
             }
         }
         if old.map(|pod| &pod.object.index.labels) != new.map(|pod| &pod.object.index.labels) {
-            let (was, is) = (labels(old), labels(new));
+            let was = labels(old);
+            let is = labels(new);
             shift(&mut self.pods_by_label, key, was.iter().map(String::as_str), is.iter().map(String::as_str));
         }
         let finished = |pod: &&Arc<Pod>| pod.phase.is_terminal();
@@ -269,14 +272,17 @@ impl Cache {
             self.finished_pods.insert((new.created, key.clone()));
         }
         shift(&mut self.pods_by_node, key, node(old).into_iter(), node(new).into_iter());
-        let (was, is) = (node(old.filter(finished)), node(new.filter(finished)));
+        let was = node(old.filter(finished));
+        let is = node(new.filter(finished));
         shift(&mut self.finished_by_node, key, was.into_iter(), is.into_iter());
     }
 
     fn link_storage(&mut self, key: &Key, old: Option<&Side>, new: Option<&Side>) {
-        let (was, is) = (mounted(old), mounted(new));
+        let was = mounted(old);
+        let is = mounted(new);
         shift(&mut self.pods_by_claim, key, was.iter().map(String::as_str), is.iter().map(String::as_str));
-        let (was, is) = (promised(old), promised(new));
+        let was = promised(old);
+        let is = promised(new);
         shift(&mut self.volumes_by_claim, key, was.as_deref().into_iter(), is.as_deref().into_iter());
         let is_unbound =
             |side: Option<&Side>| side.and_then(Side::get::<Claim>).is_some_and(|claim| !claim.bind_completed);
@@ -301,7 +307,8 @@ impl Cache {
             if seen.new.is_some() {
                 // Only the node itself says that it is ready or not; we only ever write that we do not know.
                 let says = |side: &Option<Side>| side.as_ref().and_then(Side::get::<Node>).and_then(|node| node.ready);
-                let (before, after) = (says(&seen.old), says(&seen.new));
+                let before = says(&seen.old);
+                let after = says(&seen.new);
                 if before != after || seen.old.is_none() {
                     self.ready_seen.insert(name.to_owned(), now);
                 }
@@ -804,7 +811,8 @@ mod tests {
                     r#"{{"metadata":{{"name":"p{revision}","uid":"{revision}","ownerReferences":[{{"uid":"set"}}]}}}}"#
                 );
                 let object = Object::restore(key.clone(), Revision(revision), Bytes::from(text)).unwrap();
-                let (new, last) = (Some(Arc::new(object.clone())), Arc::new(object));
+                let new = Some(Arc::new(object.clone()));
+                let last = Arc::new(object);
                 cache.apply(Time::default(), &Change { revision: Revision(revision), key, old: None, new, last });
             }
             assert_eq!(cache.group_revision("set"), Revision(5), "{order:?}");
@@ -820,7 +828,8 @@ mod tests {
             let tree = serde_json::json!({"metadata": {"name": name, "namespace": "n", "uid": name, "labels": labels}});
             let key = Key::new(resource::PODS, "n", name);
             let object = Object::restore(key.clone(), Revision(1), Bytes::from(tree.to_string())).unwrap();
-            let (new, last) = (Some(Arc::new(object.clone())), Arc::new(object));
+            let new = Some(Arc::new(object.clone()));
+            let last = Arc::new(object);
             cache.apply(Time::default(), &Change { revision: Revision(1), key, old: None, new, last });
         }
         for (selector, found) in [

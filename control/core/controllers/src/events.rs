@@ -264,7 +264,9 @@ mod tests {
 
     #[test]
     fn a_burst_goes_at_once_and_the_rest_at_its_pace_in_groups() {
-        let (mut pace, mut now, mut groups) = (Pace::default(), Time::from_secs(100), Vec::new());
+        let mut pace = Pace::default();
+        let mut now = Time::from_secs(100);
+        let mut groups = Vec::new();
         for _ in 0..4 {
             let mut group = 0;
             while pace.wait_ms(now) == 0 {

@@ -148,7 +148,8 @@ impl Controllers {
         let mut scheduler = Scheduler::new(&self.config);
         for Seen { key, new, .. } in self.cache.all_as_new() {
             let object = new.expect("every listed object exists").object;
-            let (revision, new) = (object.revision, Some(Arc::clone(&object)));
+            let revision = object.revision;
+            let new = Some(Arc::clone(&object));
             cache.apply(self.now, &Change { revision, key, old: None, new, last: object });
         }
         cache.all_as_new().iter().for_each(|seen| scheduler.observe(self.now, seen));
@@ -312,7 +313,8 @@ impl Controllers {
         let message =
             "the controller panicked on this object and will retry; this is a bug, see the control node's log";
         let note = self.cache.object(key).map(|object| Note::warning(object, "ControllerPanicked", message));
-        let (notes, again_in_ms) = (note.into_iter().collect(), Some(PANIC_RETRY_MS));
+        let notes = note.into_iter().collect();
+        let again_in_ms = Some(PANIC_RETRY_MS);
         Plan { notes, again_in_ms, cost_us: PANIC_COST_US, ..Plan::default() }
     }
 
@@ -384,7 +386,8 @@ impl Machine for Controllers {
         if self.queue.has_settled(&self.cache) {
             return Some(self.now);
         }
-        let (tick, event) = (Some(self.now + TICK_MS), self.next_event());
+        let tick = Some(self.now + TICK_MS);
+        let event = self.next_event();
         let scheduler = self.scheduler.next().filter(|_| self.attempts_in_flight < OWNER_WRITES_MAX);
         [self.queue.next(), scheduler, event, tick].into_iter().flatten().min()
     }
@@ -412,7 +415,9 @@ mod tests {
     fn a_warning_does_not_wait_behind_good_news() {
         let text = Bytes::from_static(br#"{"metadata":{"name":"p","namespace":"d","uid":"u"}}"#);
         let pod = Arc::new(Object::restore(Key::new("pods", "d", "p"), Revision(1), text).unwrap());
-        let (mut controllers, now, mut out) = (Controllers::new(Config::default()), Time::from_secs(1), Vec::new());
+        let mut controllers = Controllers::new(Config::default());
+        let now = Time::from_secs(1);
+        let mut out = Vec::new();
         controllers.note(now, "tester", Some(Note::normal(&pod, "Scheduled", "good")));
         controllers.note(now, "tester", Some(Note::warning(&pod, "FailedScheduling", "bad")));
         controllers.send_events(now, &mut out);
@@ -425,11 +430,13 @@ mod tests {
 
     /// Starts the controllers with Pods of these names, and returns the event reasons and objects of their first round.
     fn first_events(mut controllers: Controllers, names: &[&str]) -> Vec<String> {
-        let (now, mut out) = (Time::from_secs(1), Vec::new());
+        let now = Time::from_secs(1);
+        let mut out = Vec::new();
         for name in names {
             let tree = serde_json::json!({"metadata": {"name": name, "namespace": "d", "uid": name}, "spec": {}});
             let pod = Object::restore(Key::new("pods", "d", *name), Revision(1), tree.to_string().into()).unwrap();
-            let (key, last) = (pod.key.clone(), Arc::new(pod));
+            let key = pod.key.clone();
+            let last = Arc::new(pod);
             let change = Change { revision: Revision(1), key, old: None, new: Some(last.clone()), last };
             controllers.handle(now, In::Changed(Arc::new(change)), &mut out);
         }
@@ -481,7 +488,9 @@ mod tests {
             ("statefulsets.apps", "StatefulSet", ""),
             ("daemonsets.apps", "DaemonSet", ""),
         ] {
-            let (mut controllers, now, mut out) = (Controllers::new(Config::default()), Time::from_secs(1), Vec::new());
+            let mut controllers = Controllers::new(Config::default());
+            let now = Time::from_secs(1);
+            let mut out = Vec::new();
             let mut revision = 0;
             let mut store = |controllers: &mut Controllers, key: Key, mut tree: serde_json::Value| {
                 revision += 1;
@@ -530,7 +539,8 @@ mod tests {
         }];
         let mut controllers = Controllers { table: SLOW, ..Controllers::new(Config::default()) };
         for (namespace, started) in [("a", 6), ("b", 2)] {
-            let (now, mut out) = (Time::from_secs(1), Vec::new());
+            let now = Time::from_secs(1);
+            let mut out = Vec::new();
             for number in 0..20 {
                 controllers.queue.add((ControllerId(0), Key::new("secrets", namespace, number.to_string())), now);
             }

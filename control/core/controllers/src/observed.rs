@@ -38,7 +38,9 @@ pub struct NodeAmounts {
 
 impl Observed {
     pub fn add(&mut self, now: Time, object: Object) {
-        let (revision, key, last) = (object.revision, object.key.clone(), Arc::new(object));
+        let revision = object.revision;
+        let key = object.key.clone();
+        let last = Arc::new(object);
         self.0.apply(now, &Change { revision, key, old: None, new: Some(Arc::clone(&last)), last });
     }
 
@@ -107,7 +109,9 @@ impl Observed {
     pub fn capacity(&self) -> Vec<NodeCapacity> {
         let amounts = |of: &Resources, pods| NodeAmounts { cpu_millis: of.cpu_m, memory_bytes: of.memory, pods };
         let of_node = |node: &Arc<Node>| {
-            let (name, mut sum, mut pods) = (node.object.key.name.to_string(), Resources::default(), 0);
+            let name = node.object.key.name.to_string();
+            let mut sum = Resources::default();
+            let mut pods = 0;
             for pod in self.0.pods_on(&name).filter(|pod| holds_place(pod)) {
                 sum.add(&pod.requests);
                 pods += 1;

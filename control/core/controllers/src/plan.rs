@@ -85,7 +85,8 @@ impl Ctx<'_> {
             content.flatten().map_or(key, |content| &content.snapshot).namespace.clone()
         };
         let (controller, key) = self.job;
-        let (own, busy) = (owner(key), self.queue.busy_keys(*controller).map(owner).collect::<Vec<_>>());
+        let own = owner(key);
+        let busy = self.queue.busy_keys(*controller).map(owner).collect::<Vec<_>>();
         is_within_share(busy.iter().filter(|other| **other == own).count(), keys_max.saturating_sub(busy.len()))
     }
 }

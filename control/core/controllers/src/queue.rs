@@ -286,7 +286,8 @@ mod tests {
         let bytes = Bytes::from(format!(r#"{{"metadata":{{"name":"{name}","namespace":"d","uid":"{name}"}}}}"#));
         let object = Arc::new(Object::restore(key.clone(), Revision(revision), bytes).unwrap());
         let mut cache = Cache::default();
-        let (new, last) = (Some(Arc::clone(&object)), object);
+        let new = Some(Arc::clone(&object));
+        let last = object;
         cache.apply(Time::default(), &Change { revision: Revision(revision), key, old: None, new, last });
         cache
     }

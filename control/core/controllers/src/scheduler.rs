@@ -179,7 +179,8 @@ impl Scheduler {
             return;
         }
         let (old, new) = seen.views::<Pod>();
-        let (was, is) = (old.filter(|pod| holds_place(pod)), new.filter(|pod| holds_place(pod)));
+        let was = old.filter(|pod| holds_place(pod));
+        let is = new.filter(|pod| holds_place(pod));
         match (was, is) {
             (Some(old), Some(new)) if is_like(old, new) && old.node == new.node => {}
             (None, Some(new)) if self.has_assumed(new) => {

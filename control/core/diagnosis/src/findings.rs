@@ -141,7 +141,8 @@ impl Findings {
             problems = share_out(problems);
             unchecked.push(Unchecked { what, why: format!("a report lists {PROBLEMS_MAX}; select a namespace") });
         }
-        let (verdict, notes) = (Verdict::of(&problems, &unchecked), share_out(notes));
+        let verdict = Verdict::of(&problems, &unchecked);
+        let notes = share_out(notes);
         let has_all_pods = cluster.namespace.is_none() && cluster.gap("Pod").is_none();
         let capacity = if has_all_pods { cluster.observed.capacity() } else { Vec::new() };
         Report {
@@ -159,7 +160,8 @@ impl Findings {
 
 /// Takes problems from the namespaces in turn, so that one cannot hide those of the others. Keeps their order.
 fn share_out(problems: Vec<Problem>) -> Vec<Problem> {
-    let (mut counts, mut turns) = (BTreeMap::<&str, usize>::new(), BTreeSet::new());
+    let mut counts = BTreeMap::<&str, usize>::new();
+    let mut turns = BTreeSet::new();
     for (index, problem) in problems.iter().enumerate() {
         let turn = counts.entry(&problem.object.namespace).or_default();
         turns.insert((*turn, index));

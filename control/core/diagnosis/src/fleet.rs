@@ -80,7 +80,8 @@ impl Fleet {
 
 impl Site {
     fn of(cluster: &Snapshot, name: &str, nodes: Vec<Node>, rollouts: &[Rollout]) -> Self {
-        let (mut versions, mut applications) = (BTreeMap::new(), BTreeMap::<String, BTreeMap<String, usize>>::new());
+        let mut versions = BTreeMap::new();
+        let mut applications = BTreeMap::<String, BTreeMap<String, usize>>::new();
         for node in &nodes {
             *versions.entry(node.version.clone()).or_default() += 1;
             for Application { name, version, .. } in &node.applications {

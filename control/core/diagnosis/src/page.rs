@@ -38,7 +38,8 @@ impl Page {
             "" => (version.to_owned(), kind.plural.to_owned()),
             group => (format!("{group}/{version}"), format!("{}.{group}", kind.plural)),
         };
-        let (api_version, kind_name) = (to_raw_value(&api_version)?, to_raw_value(kind.name)?);
+        let api_version = to_raw_value(&api_version)?;
+        let kind_name = to_raw_value(kind.name)?;
         let mut page = Self { next: meta::text(&list.metadata, "continue").to_owned(), ..Self::default() };
         for item in list.items.unwrap_or_default() {
             let mut metadata: Fields<'_> = serde_json::from_str(item.get("metadata").ok_or("no metadata")?.get())?;

@@ -178,7 +178,8 @@ impl Report {
     /// Keeps only what concerns one object.
     pub fn narrow(&mut self, object: &Tree) {
         // The problems of a ReplicaSet are reported on its Deployment, and those of a volume on its claim.
-        let (kind, namespace) = (meta::kind(object), meta::namespace(object));
+        let kind = meta::kind(object);
+        let namespace = meta::namespace(object);
         let bound = |field| meta::text(&object["spec"]["claimRef"], field);
         let object = match (kind, meta::list(object, "metadata.ownerReferences").first()) {
             ("ReplicaSet", Some(owner)) => Ref::core(meta::text(owner, "kind"), namespace, meta::text(owner, "name")),

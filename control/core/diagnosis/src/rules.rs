@@ -82,7 +82,8 @@ const RULES: [fn(&Snapshot, &mut Findings); 28] = [
 ];
 
 pub fn diagnose(cluster: &Snapshot) -> Report {
-    let (mut found, namespace) = (Findings::default(), cluster.namespace.as_deref());
+    let mut found = Findings::default();
+    let namespace = cluster.namespace.as_deref();
     // Sites matter only while one is offline, and requests only for a note.
     let is_needed = |name: &str| !["Site", "CertificateSigningRequest"].contains(&name);
     for kind in KINDS.iter().filter(|kind| kind.is_read_for(namespace) && is_needed(kind.name)) {

@@ -70,7 +70,8 @@ impl Snapshot {
     }
 
     fn index(&mut self, kind: &Kind, pages: Vec<Page>) -> Objects {
-        let (mut objects, mut trees) = (Objects::new(), Vec::new());
+        let mut objects = Objects::new();
+        let mut trees = Vec::new();
         for page in pages {
             page.objects.into_iter().for_each(|object| self.observed.add(self.now, object));
             trees.extend(page.trees);

@@ -187,7 +187,8 @@ impl Rule {
 
 impl GroupResources {
     fn matches(&self, request: &crate::ResourceRequest) -> bool {
-        let (resource, sub) = (request.resource.as_str(), request.subresource.as_str());
+        let resource = request.resource.as_str();
+        let sub = request.subresource.as_str();
         let is_meant = |one: &String| match one.split_once('/') {
             _ if one == "*" => true,
             Some(("*", of)) => of == sub,
@@ -241,7 +242,8 @@ mod tests {
             ]
         }));
         assert!(policy.faults().is_empty());
-        let (jane, node) = (User::authenticated("jane", []), User::authenticated("n", ["system:nodes".to_owned()]));
+        let jane = User::authenticated("jane", []);
+        let node = User::authenticated("n", ["system:nodes".to_owned()]);
         let proxy = User::authenticated("system:kube-proxy", []);
         for (user, method, path, want) in [
             (&proxy, "GET", "/api/v1/services?watch=1", Level::None),

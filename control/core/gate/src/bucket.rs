@@ -214,7 +214,8 @@ mod tests {
         for number in 0..KEYS_MAX {
             put(&mut state, "configmaps", "many", &json!({"metadata": {"name": format!("{NAME_PREFIX}{number}")}}));
         }
-        let (node, admin) = (node("n1"), User::system("admin"));
+        let node = node("n1");
+        let admin = User::system("admin");
         for (user, kind, namespace, name, want) in [
             (&node, &CONFIG_MAP, "empty", "dhow-keyvalue-1", None),
             (&node, &CONFIG_MAP, "empty", "settings", Some("only write the ConfigMaps of buckets")),
@@ -268,7 +269,8 @@ mod tests {
         .enumerate()
         {
             let services = ServiceRanges::parse("10.43.0.0/16").unwrap();
-            let (now, seed) = (Time::from_ms(0), seed as u64);
+            let now = Time::from_ms(0);
+            let seed = seed as u64;
             let context = Context {
                 view: &state,
                 now,

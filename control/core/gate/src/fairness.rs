@@ -197,7 +197,8 @@ impl Schema {
             _ => Distinguisher::Nothing,
         };
         let rules = meta::list(tree, "spec.rules").iter().map(Rule::read).collect();
-        let (name, uid) = (meta::name(tree).to_owned(), meta::uid(tree).into());
+        let name = meta::name(tree).to_owned();
+        let uid = meta::uid(tree).into();
         Some((meta::int(tree, "spec.matchingPrecedence")?, Schema { name, uid, level, distinguisher, rules }))
     }
 }
@@ -299,7 +300,8 @@ mod tests {
         let flows = Flows::read(&state(default_flows()));
         let user =
             |name: &str, groups: &[&str]| User::authenticated(name, groups.iter().map(|group| (*group).to_owned()));
-        let (node, account) = (user("system:node:n1", &[NODES]), "system:serviceaccount:kube-system:a");
+        let node = user("system:node:n1", &[NODES]);
+        let account = "system:serviceaccount:kube-system:a";
         for (user, method, path, want) in [
             (user("admin", &[MASTERS]), "GET", "/api/v1/pods", "exempt"),
             (node.clone(), "PUT", "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n1", "node-high"),

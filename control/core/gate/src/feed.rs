@@ -157,7 +157,8 @@ impl Catalog {
                 kind.from_stored(&mut tree);
             }
             let kept = trim::object(plural, &tree);
-            let (line, selectors) = (trim::line(plural, &kept), trim::selectors(plural, &tree));
+            let line = trim::line(plural, &kept);
+            let selectors = trim::selectors(plural, &tree);
             let terms = selectors.iter().map(|selector| selector.to_string().split(',').count()).sum();
             (Entry { line, labels: object.index.labels.clone(), selectors, terms, host_use: None }, kept)
         });
@@ -167,7 +168,8 @@ impl Catalog {
             return;
         }
         let new = new.map(|(entry, kept)| Entry { host_use: HostUse::read(key, &kept).map(Box::new), ..entry });
-        let (old, host_use) = (self.objects.remove(key), Entry::host_use(new.as_ref()));
+        let old = self.objects.remove(key);
+        let host_use = Entry::host_use(new.as_ref());
         self.hosts.replace(key, Entry::host_use(old.as_ref()), host_use);
         let id = (key.namespace.clone(), key.name.clone());
         self.invalidate_where(|site, view| match &*key.resource {
@@ -186,7 +188,8 @@ impl Catalog {
             let index = &pod?.index;
             Some((index.field("spec.nodeName").filter(|node| !node.is_empty())?, &index.labels))
         }
-        let (before, after) = (place(old), place(new));
+        let before = place(old);
+        let after = place(new);
         if let Some((node, _)) = before {
             remove_from(&mut self.pods, node, |pods| pods.remove(key).is_some() && pods.is_empty());
         }
@@ -204,7 +207,8 @@ impl Catalog {
 
     fn put_slice(&mut self, key: &Key, old: Option<&Arc<Object>>, new: Option<&Arc<Object>>) {
         let service = |slice: Option<&Arc<Object>>| service_of(slice?).filter(|id| !is_api(id));
-        let (before, after) = (service(old), service(new));
+        let before = service(old);
+        let after = service(new);
         let mut was = Slice::default();
         if let Some(id) = &before {
             remove_from(&mut self.slices, id, |slices| {
@@ -231,7 +235,8 @@ impl Catalog {
             Node { label: object.index.label(site::LABEL).unwrap_or_default().into(), peer, own }
         });
         let ids = |node: Option<&Node>| node.map(|node| (node.peer.id, node.own.id)).unzip();
-        let (before, after) = (ids(self.nodes.get(name)), ids(new.as_ref()));
+        let before = ids(self.nodes.get(name));
+        let after = ids(new.as_ref());
         if before == after {
             return;
         }
@@ -288,7 +293,8 @@ impl Catalog {
     }
 
     fn put_volume(&mut self, name: &Arc<str>, new: Option<&Arc<Object>>) {
-        let (old, new) = (self.volumes.remove(name), new.and_then(|new| trim::volume(&new.tree())));
+        let old = self.volumes.remove(name);
+        let new = new.and_then(|new| trim::volume(&new.tree()));
         self.affected.extend(old.iter().chain(&new).flat_map(|volume| audience(&self.held, volume)));
         if let Some(old) = old {
             let remove = |names: &mut Names| names.remove(name) && names.is_empty();

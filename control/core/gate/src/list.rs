@@ -81,7 +81,8 @@ pub fn list(
         before.filter(|_| selection.is_everything).and_then(|before| before.checked_sub(page.items.len() as u64));
     let last = page.items.last().filter(|_| page.more);
     let resume = last.map(|last| {
-        let (namespace, name) = (last.key.namespace.to_string(), last.key.name.to_string());
+        let namespace = last.key.namespace.to_string();
+        let name = last.key.name.to_string();
         let since = options.resume.as_ref().and_then(|resume| resume.since).or(Some(now));
         Continue { revision, namespace, name, remaining: left, since }.encode()
     });

@@ -127,7 +127,9 @@ fn read_entry(entry: &str, endpoint: Endpoint) -> Option<Accepted> {
         "application/vnd.kubernetes.protobuf" => Encoding::Protobuf,
         _ => return None,
     };
-    let (mut shape, mut group, mut version) = ("", "", "");
+    let mut shape = "";
+    let mut group = "";
+    let mut version = "";
     for (key, value) in parts.filter_map(|part| part.split_once('=')) {
         match key.trim() {
             "as" => shape = value.trim(),
@@ -206,7 +208,9 @@ mod tests {
         let client_go = "application/vnd.kubernetes.protobuf,application/json";
         let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,\
                         application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
-        let (json, yaml, protobuf) = (Encoding::Json, Encoding::Yaml, Encoding::Protobuf);
+        let json = Encoding::Json;
+        let yaml = Encoding::Yaml;
+        let protobuf = Encoding::Protobuf;
         use Endpoint::{Custom, Discovery, Objects, Plain, Watch};
         for (accept, endpoint, want) in [
             (None, Objects, Some((json, Shape::Object))),

@@ -303,7 +303,8 @@ fn details(kind: &Kind, tree: &Tree) -> Details {
 
 /// Makes `apiVersion` and `kind` the endpoint's, at the front; refuses another kind's object.
 fn settle_type(tree: &mut Tree, kind: &Kind) -> Result<(), ApiError> {
-    let (api_version, name) = (kind.api_version(), kind.kind());
+    let api_version = kind.api_version();
+    let name = kind.kind();
     let given = (meta::api_version(tree), meta::kind(tree));
     if !given.1.is_empty() && given.1 != name {
         return Err(ApiError::bad_request(format!(

@@ -58,7 +58,8 @@ pub(crate) fn put(text: &[u8], place: &ValueSlot, path: &str, value: &[u8]) -> V
             (*at..*at, format!("\"{name}\":"), if *only { "" } else { "," })
         }
     };
-    let (before, after) = (&text[..cut.start], &text[cut.end..]);
+    let before = &text[..cut.start];
+    let after = &text[cut.end..];
     let mut out = Vec::with_capacity(before.len() + key.len() + value.len() + comma.len() + after.len());
     for piece in [before, key.as_bytes(), value, comma.as_bytes(), after] {
         out.extend_from_slice(piece);
@@ -70,7 +71,8 @@ pub(crate) fn put(text: &[u8], place: &ValueSlot, path: &str, value: &[u8]) -> V
 pub(crate) fn put_without(text: &[u8], omitted: &[&str], out: &mut impl BufMut) -> Option<()> {
     let mut scan = Scan { text, at: 0 };
     scan.eat(b'{')?;
-    let (mut left, mut separator) = (omitted.len(), b'{');
+    let mut left = omitted.len();
+    let mut separator = b'{';
     while left > 0 {
         scan.space();
         let start = scan.at;

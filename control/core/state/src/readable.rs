@@ -29,7 +29,9 @@ pub(crate) fn check(text: &[u8]) -> Option<Unreadable> {
 
 /// The text with `null` in place of each unreadable value.
 pub(crate) fn prune(text: &[u8]) -> Vec<u8> {
-    let (mut scan, mut depth, mut copied) = (Scan { text, at: 0 }, 0, 0);
+    let mut scan = Scan { text, at: 0 };
+    let mut depth = 0;
+    let mut copied = 0;
     let mut pruned = Vec::new();
     while next_unreadable(&mut scan, &mut depth).is_some() {
         let start = scan.at;
@@ -76,7 +78,9 @@ mod tests {
 
     #[test]
     fn unreadable_values_are_found_and_pruned() {
-        let (max, deep, reserved) = (OBJECT_DEPTH_MAX, Some(Unreadable::TooDeep), Some(Unreadable::ReservedKey));
+        let max = OBJECT_DEPTH_MAX;
+        let deep = Some(Unreadable::TooDeep);
+        let reserved = Some(Unreadable::ReservedKey);
         let brackets = format!(r#""\"{}""#, "[".repeat(500));
         for (text, fault, pruned) in [
             (nested(max, "1"), None, nested(max, "1")),

@@ -149,7 +149,8 @@ impl State {
 
 /// Tenants cannot write the status of a built-in kind, and admission bounds what a node writes there.
 fn is_status_write(old: &Object, new: &[u8], growth: usize) -> bool {
-    let (before, after) = (old.text("status").unwrap_or_default(), text(new, "status"));
+    let before = old.text("status").unwrap_or_default();
+    let after = text(new, "status");
     before != after
         && growth <= parsed_bytes(after).saturating_sub(parsed_bytes(before)) + SMALL_BYTES
         && Kinds::built_in().by_group_resource(&old.key.resource).is_some()
@@ -201,7 +202,8 @@ mod tests {
     fn put(path: &str, kib: usize, mut object: Value) -> Txn {
         let [resource, namespace, name] = path.split('/').collect::<Vec<_>>().try_into().unwrap();
         (object["metadata"]["name"], object["padding"]) = (name.into(), "x".repeat(kib << 10).into());
-        let (key, value) = (Key::new(resource, namespace, name), object.to_string().into());
+        let key = Key::new(resource, namespace, name);
+        let value = object.to_string().into();
         Txn::one(Op::Put { key, value, expect: Expect::Any, expires: None })
     }
 

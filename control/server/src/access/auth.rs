@@ -110,7 +110,8 @@ pub(crate) fn authenticate(
 /// Whom a token speaks for towards these audiences: a join token, which is for this server alone, or a service
 /// account's.
 pub(crate) fn bearer(access: &Access, token: &str, audiences: &[String]) -> Result<Holder, BearerError> {
-    let (view, now) = (access.store.view(), now());
+    let view = access.store.view();
+    let now = now();
     if let Some(user) = bootstrap_user(token, &["usage-bootstrap-authentication", USAGE_ENROLLMENT], &view, now) {
         return for_this_server(Some(user), audiences);
     }
@@ -159,7 +160,8 @@ pub(crate) fn certificate_user(der: &[u8], ca: &ActiveCa) -> Result<Option<Clien
     if subject.common_name.is_empty() {
         return Ok(None);
     }
-    let (user, key) = (User::authenticated(subject.common_name, subject.organizations), KeyId::of_certificate(der)?);
+    let user = User::authenticated(subject.common_name, subject.organizations);
+    let key = KeyId::of_certificate(der)?;
     let is_retired = ca.has_retired(der);
     // The names and labels in a certificate from a retired CA prove nothing.
     let description = dhow_pki::description_of(der).filter(|_| !is_retired);
@@ -242,7 +244,8 @@ pub(crate) fn secret_value(secret: &Tree, key: &str) -> Option<String> {
 
 /// Compares secrets in a time that tells nothing: by their hashes, which an attacker cannot steer.
 fn same(a: &str, b: &str) -> bool {
-    let (a, b) = (Sha256::digest(a.as_bytes()), Sha256::digest(b.as_bytes()));
+    let a = Sha256::digest(a.as_bytes());
+    let b = Sha256::digest(b.as_bytes());
     a.iter().zip(b.iter()).fold(0u8, |difference, (a, b)| difference | (a ^ b)) == 0
 }
 

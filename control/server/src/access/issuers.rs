@@ -83,7 +83,8 @@ struct KnownIssuer {
 impl Issuers {
     pub(crate) fn open(config: &AuthenticationConfig) -> Result<Issuers, ServerError> {
         let AuthenticationConfig { file, oidc, token_file } = config;
-        let (mut all, mut anonymous) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut anonymous = None;
         if let Some(path) = file {
             let configuration = read_configuration(path)?;
             (all, anonymous) = (configuration.jwt, configuration.anonymous);

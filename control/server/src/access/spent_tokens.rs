@@ -27,7 +27,8 @@ const KEPT_MS: u64 = 24 * 3_600_000;
 /// Records that a node has spent the token in `secret`.
 pub(crate) fn record(secret: &Tree, node: &str, key: &KeyId, now: Time) -> Op {
     let value = |key: &str| auth::secret_value(secret, key).unwrap_or_default();
-    let (id, expires) = (value("token-id"), Time::parse(&value("expiration")).unwrap_or(now + KEPT_MS));
+    let id = value("token-id");
+    let expires = Time::parse(&value("expiration")).unwrap_or(now + KEPT_MS);
     let record = json!({
         "metadata": {"name": id}, "format": FORMAT, "hash": hash(&value("token-secret")),
         "node": node, "key": key, "expires": expires.to_rfc3339(),

@@ -56,7 +56,8 @@ impl HttpClient for Http {
                 Ok(answer) => answer.map_err(|error| failed(Chain(&error).to_string()))?,
                 Err(_) => return Err(failed(format!("no response within {} s", REQUEST_MAX.as_secs()))),
             };
-            let (status, headers) = (answer.status(), answer.headers());
+            let status = answer.status();
+            let headers = answer.headers();
             if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
                 *http.not_before.lock() = retry_after(headers, now());
             }

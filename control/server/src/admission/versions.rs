@@ -159,7 +159,8 @@ impl ConvertedObjects {
     /// Those of writes to a kind; nothing if it has no webhook.
     pub(crate) fn of(kind: &Kind) -> Option<ConvertedObjects> {
         with_webhook(kind)?;
-        let (kind, resource) = (kind.clone(), kind.resource());
+        let resource = kind.resource();
+        let kind = kind.clone();
         Some(ConvertedObjects { kind, resource, known: BTreeMap::new(), missing: Mutex::default() })
     }
 

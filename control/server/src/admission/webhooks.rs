@@ -54,11 +54,13 @@ pub(crate) struct AdmissionCalls {
 
 impl AdmissionCalls {
     pub(crate) fn begin(store: &Store) -> Option<Box<AdmissionCalls>> {
-        let (webhooks, policies) = (store.webhooks.now(), store.policies.now());
+        let webhooks = store.webhooks.now();
+        let policies = store.policies.now();
         if webhooks.is_none() && policies.is_none() {
             return None;
         }
-        let (webhooks, policies) = (webhooks.unwrap_or_default(), policies.unwrap_or_default());
+        let webhooks = webhooks.unwrap_or_default();
+        let policies = policies.unwrap_or_default();
         let consultation = Consultation::new(webhooks, policies, store.kinds(), part());
         Some(Box::new(AdmissionCalls { consultation, end: None }))
     }
@@ -74,7 +76,8 @@ impl AdmissionCalls {
     pub(crate) async fn settle(&mut self, admission: &Admission, conversions: &Conversions) -> Result<bool, ApiError> {
         let Some(question) = self.consultation.take_open() else { return Ok(false) };
         let end = *self.end.get_or_insert_with(|| Instant::now() + WRITE_TIMEOUT);
-        let (webhooks, kinds) = (self.consultation.webhooks.clone(), self.consultation.kinds.clone());
+        let webhooks = self.consultation.webhooks.clone();
+        let kinds = self.consultation.kinds.clone();
         let verdict = ask(admission, (&webhooks, &kinds, conversions), &question, end).await?;
         for (key, value) in &verdict.annotations {
             audit::annotate(key, value);
@@ -92,7 +95,8 @@ pub(crate) async fn admit_connection(
     query: &Query<'_>,
 ) -> Result<(), ApiError> {
     let Some(asking) = AdmissionCalls::begin(&admission.store) else { return Ok(()) };
-    let (request, conversions) = (Request::connect(user, kind, target, subresource, query), Conversions::default());
+    let request = Request::connect(user, kind, target, subresource, query);
+    let conversions = Conversions::default();
     let judged = loop {
         // The parameters of a policy may need a conversion.
         let judged = asking.consultation.judge(&request, &admission.store.view(), &conversions);
@@ -102,7 +106,8 @@ pub(crate) async fn admit_connection(
     };
     asking.note();
     judged?;
-    let (webhooks, kinds) = (asking.consultation.webhooks.clone(), asking.consultation.kinds.clone());
+    let webhooks = asking.consultation.webhooks.clone();
+    let kinds = asking.consultation.kinds.clone();
     let end = Instant::now() + WRITE_TIMEOUT;
     for phase in [Phase::Mutate, Phase::Validate] {
         ask(admission, (&webhooks, &kinds, &conversions), &Question { phase, request: request.clone() }, end).await?;

@@ -88,7 +88,8 @@ pub(crate) async fn follow(aggregation: Arc<Aggregation>) {
 
 /// Fetches the documents of a server, and returns whether it got both.
 async fn learn(aggregation: &Aggregation, remote: &Remote) -> bool {
-    let (path, documents) = (remote.path(), &aggregation.learned);
+    let path = remote.path();
+    let documents = &aggregation.learned;
     let list = get(aggregation, remote, &path).await.and_then(|text| {
         serde_json::from_slice::<Tree>(&text).map_err(|error| format!("the response is not JSON: {error}"))
     });

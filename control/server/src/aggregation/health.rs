@@ -26,7 +26,8 @@ const ATTEMPTS: u32 = 3;
 /// Keeps the APIServices until this member leads no more.
 pub(crate) async fn reconcile(aggregation: &Aggregation) {
     let mut remotes = aggregation.store.remotes.subscribe();
-    let (mut looked_at, mut next) = (Arc::<Remotes>::default(), Instant::now());
+    let mut looked_at = Arc::<Remotes>::default();
+    let mut next = Instant::now();
     loop {
         let now = remotes.borrow_and_update().1.clone();
         let registered = register(aggregation).await;

@@ -40,7 +40,8 @@ pub(crate) async fn forward(
     {
         return Ok(switch(&aggregation.streams, answer, client));
     }
-    let (status, mut headers) = (answer.status(), answer.headers().clone());
+    let status = answer.status();
+    let mut headers = answer.headers().clone();
     strip_headers(&mut headers);
     let mut shown = Response::new(response::streamed(body_chunks(answer, aggregation.store.stop.clone())));
     (*shown.status_mut(), *shown.headers_mut()) = (status, headers);

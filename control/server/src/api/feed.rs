@@ -80,7 +80,8 @@ struct Hub {
 impl Feeds {
     pub(crate) fn new(store: Arc<Store>) -> Self {
         let compressions = Shares::new(COMPRESSIONS_MAX);
-        let (wanted, applied) = (Notify::new(), watch::Sender::new(None));
+        let wanted = Notify::new();
+        let applied = watch::Sender::new(None);
         Self {
             store,
             wanted,
@@ -121,7 +122,8 @@ impl Feeds {
 
     /// Builds the catalog and keeps it current, until it has missed changes.
     async fn index(&self, mut all: AllWatch) -> Result<(), ApiError> {
-        let (objects, kinds) = (std::mem::take(&mut all.objects), self.store.kinds());
+        let objects = std::mem::take(&mut all.objects);
+        let kinds = self.store.kinds();
         self.with_hub(move |hub| {
             // A panic must leave an empty catalog: a partial one would tell nodes that their Pods are gone.
             *hub = Hub::default();
@@ -201,7 +203,8 @@ pub(crate) async fn open(feeds: &Arc<Feeds>, user: &User, body: RequestBody) -> 
     let caught_up = async { applied.wait_for(|applied| *applied >= Some(revision)).await.is_ok() };
     let late = |_| ApiError::timeout("the objects for the feeds of nodes are still being indexed", 1);
     tokio::time::timeout(CATCH_UP_MAX, caught_up).await.map_err(late)?;
-    let ((wake, woken), name) = (watch::channel(()), node.clone());
+    let (wake, woken) = watch::channel(());
+    let name = node.clone();
     let Request { digest, volumes, .. } = request;
     let subscribe = move |hub: &mut Hub| {
         hub.catalog.hold(&name, volumes);
@@ -264,7 +267,8 @@ mod tests {
 
     #[test]
     fn a_node_opens_one_feed_at_a_time() {
-        let (opening, node) = (Opening::default(), Arc::from("a"));
+        let opening = Opening::default();
+        let node = Arc::from("a");
         let turn = opening.enter(&node).ok();
         for _ in 0..2 {
             assert!(opening.enter(&node).is_err());

@@ -142,7 +142,8 @@ pub(crate) fn show_list(call: &Call<'_, Admission>, accepted: Accepted, page: Pa
 
 /// A list of objects, unparsed where the client's style allows.
 fn objects(call: &Call<'_, Admission>, page: Page, style: Style) -> Result<ApiResponse, ApiError> {
-    let (kind, api_version) = (call.kind.list_kind(), call.kind.api_version());
+    let kind = call.kind.list_kind();
+    let api_version = call.kind.api_version();
     let meta = list_meta(&page);
     // As in Kubernetes, only the items of custom kinds repeat their type. Typed clients clear it in single objects but not
     // in items, so the two would otherwise differ.

@@ -187,7 +187,8 @@ impl Stream {
             if self.phase == Phase::Ended {
                 return None;
             }
-            let (is_open, bookmark_at) = (self.phase == Phase::Open, self.bookmark.unwrap_or(self.end));
+            let is_open = self.phase == Phase::Open;
+            let bookmark_at = self.bookmark.unwrap_or(self.end);
             let item = tokio::select! {
                 () = self.stop.stopped(), if is_open => {
                     self.end();
@@ -254,7 +255,8 @@ impl Stream {
                 Ok(None) => {}
                 Ok(Some(_)) if !self.may_show(&change.last) => {
                     // To the node the Secret is gone.
-                    let (name, namespace) = (&*change.key.name, &*change.key.namespace);
+                    let name = &*change.key.name;
+                    let namespace = &*change.key.namespace;
                     let meta =
                         json!({"name": name, "namespace": namespace, "resourceVersion": change.revision.to_string()});
                     let gone = self.show.shaped(json!({"apiVersion": "v1", "kind": "Secret", "metadata": meta}));

@@ -108,7 +108,8 @@ pub(crate) async fn create(call: &Call<'_, Admission>, body: RequestBody) -> Res
     let done = call
         .state
         .write_in(&call.target.namespace, call.kind, options.dry_run, |ctx| {
-            let (namespace, tree) = (&call.target.namespace, given.take()?);
+            let namespace = &call.target.namespace;
+            let tree = given.take()?;
             bucket::check(call.user, call.kind, Name { namespace, name: meta::name(&tree) }, ctx.view)?;
             plan::create(&ctx.by(writer(call, &options)).of(call.user), call.kind, namespace, tree)
         })

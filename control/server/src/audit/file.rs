@@ -34,7 +34,8 @@ impl LogFile {
     }
 
     pub(crate) fn write_line(&mut self, line: &str, now: Time) -> io::Result<()> {
-        let (line, max) = ([line, "\n"].concat(), self.config.bytes_max);
+        let line = [line, "\n"].concat();
+        let max = self.config.bytes_max;
         if self.file.is_none() {
             return io::stdout().lock().write_all(line.as_bytes());
         }

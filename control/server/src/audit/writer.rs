@@ -122,7 +122,8 @@ mod tests {
 
     /// Returns a writer whose disk is stalled until the sender is dropped, and the lines that it has written.
     fn stalled(bytes_max: usize) -> (Writer, mpsc::Sender<()>, mpsc::Receiver<String>) {
-        let ((resume, stall), (written, lines)) = (mpsc::channel(), mpsc::channel());
+        let (resume, stall) = mpsc::channel();
+        let (written, lines) = mpsc::channel();
         let writer = Writer::spawn(bytes_max, Duties::default(), move |line| {
             let _resumed = stall.recv();
             if line == "fail" {

@@ -49,7 +49,8 @@ pub(crate) async fn download(
     if query.is_true("replaces") {
         found.withhold(&access.damaged(Some(dhow_health::damage::COMMITS_LOST)));
     }
-    let (may_skip, unavailable) = (query.non_empty("volumes") == Some("available"), found.unavailable());
+    let may_skip = query.non_empty("volumes") == Some("available");
+    let unavailable = found.unavailable();
     if !may_skip && !unavailable.is_empty() {
         let message = format!("{}; fix that, or use --skip-unavailable", describe_unavailable(&unavailable));
         return Err(ApiError::new(409, Reason::Conflict, message));

@@ -176,7 +176,8 @@ fn write_header(out: &mut impl Write, format: u32, names_crc: u32) -> io::Result
 }
 
 fn write_part(out: &mut impl Write, name: &str, content: &mut dyn Read) -> io::Result<()> {
-    let (mut part, mut piece) = (PartWriter::begin(out, name)?, Vec::new());
+    let mut part = PartWriter::begin(out, name)?;
+    let mut piece = Vec::new();
     while Read::take(&mut *content, PIECE_BYTES as u64).read_to_end(&mut piece)? > 0 {
         part.write(&piece)?;
         piece.clear();

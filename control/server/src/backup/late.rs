@@ -24,10 +24,12 @@ pub(super) async fn fetch_all(backups: &Backups, folder: &Bucket, access: &Volum
     let mut missed = backups.missed().unwrap_or_default();
     let mut awaited: BTreeMap<_, _> = missed.awaited().map(|name| (name.clone(), Attempts::default())).collect();
     // The volumes whose nodes are connected, and those that are being fetched.
-    let (mut online, mut busy) = (BTreeSet::new(), BTreeSet::new());
+    let mut online = BTreeSet::new();
+    let mut busy = BTreeSet::new();
     let find_corrupt = || access.damaged(Some(dhow_health::damage::CORRUPT));
     let mut corrupt = find_corrupt();
-    let (mut fetches, mut polls) = (FuturesUnordered::new(), tokio::time::interval(POLL));
+    let mut fetches = FuturesUnordered::new();
+    let mut polls = tokio::time::interval(POLL);
     polls.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         let problems: Vec<_> = awaited.values().filter_map(Attempts::problem).map(str::to_owned).collect();
@@ -86,7 +88,8 @@ async fn fetch(
     access.streams.store.clock.fault().map_or(Ok(()), Err)?;
     let at = now();
     let Some((name, archive)) = access.find_one(volume).await? else { return Ok(None) };
-    let (key, label) = (stored::late_key(volume, at), name.to_string());
+    let key = stored::late_key(volume, at);
+    let label = name.to_string();
     let content = pieces::encode(move |out| file::write_late(out, &name, archive));
     let (bytes, crc) = s3::upload(folder, &key, content).await.map_err(|why| format!("{label}: {why}"))?;
     let why = match s3::verify(folder, &key, crc, |input| VolumeList::read(input, usize::MAX)).await {

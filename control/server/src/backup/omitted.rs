@@ -14,7 +14,9 @@ pub(super) fn in_state(state: &State) -> Vec<String> {
 
 /// The same for the objects of a backup.
 pub(super) fn among<'a>(objects: impl Iterator<Item = &'a Arc<Object>>) -> Vec<String> {
-    let (resource, mut own, mut external) = (volume_kind().resource(), Vec::new(), Vec::new());
+    let resource = volume_kind().resource();
+    let mut own = Vec::new();
+    let mut external = Vec::new();
     for volume in objects.filter(|it| *it.key.resource == *resource && it.part("status.phase") == "Bound") {
         let claim = volume.part("spec.claimRef");
         let names = if VolumeData::of(volume).is_some() { &mut own } else { &mut external };

@@ -279,7 +279,8 @@ mod tests {
     #[test]
     fn what_is_no_backup_is_refused_and_nothing_is_changed() {
         let dir = tempfile::tempdir().unwrap();
-        let (backup, data) = (dir.path().join("backup"), dir.path().join("a/b"));
+        let backup = dir.path().join("backup");
+        let data = dir.path().join("a/b");
         for (bytes, want) in [(None, "file `"), (Some("no backup"), "restoring the backup")] {
             if let Some(bytes) = bytes {
                 std::fs::write(&backup, bytes).unwrap();

@@ -120,7 +120,8 @@ mod tests {
     /// Each shop opens at its own time, until it closes for good.
     #[test]
     fn five_hundred_shops_that_miss_every_backup_keep_their_last_copies() {
-        let (shops, mut store) = (BTreeSet::from_iter((0..500).map(|shop| shop.to_string())), BTreeSet::new());
+        let shops = BTreeSet::from_iter((0..500).map(|shop| shop.to_string()));
+        let mut store = BTreeSet::new();
         let opening = |day: i64, shop: i64| Time::from_secs(day * 86_400 + shop * 60 + 1);
         for day in 0..20 {
             let night = Time::from_secs(day * 86_400);

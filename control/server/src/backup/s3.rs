@@ -28,7 +28,8 @@ pub(super) async fn upload(
     name: &str,
     mut pieces: tokio::sync::mpsc::Receiver<io::Result<Bytes>>,
 ) -> Result<(u64, u32), String> {
-    let (content, mut crc) = (futures_util::stream::poll_fn(move |cx| pieces.poll_recv(cx)), 0);
+    let content = futures_util::stream::poll_fn(move |cx| pieces.poll_recv(cx));
+    let mut crc = 0;
     // The bucket is not to blame for an error of the content.
     let mut cause = None;
     let content = content.inspect(|piece| match piece {
@@ -109,7 +110,8 @@ async fn read<T: Send + 'static>(
     let download = folder.download(name, 0..u64::MAX).await.map_err(unread)?;
     let mut download = download.ok_or_else(|| Fault::Unread("the store has no such object".to_owned()))?;
     #[expect(clippy::disallowed_methods, reason = "belongs to the check of one backup")]
-    let ((send, mut pieces), mut crc) = (tokio::sync::mpsc::channel(1), 0);
+    let (send, mut pieces) = tokio::sync::mpsc::channel(1);
+    let mut crc = 0;
     let checking = dhow_tasks::spawn_blocking(move || check(&mut PieceReader::new(|| Ok(pieces.blocking_recv()))));
     while let Some(piece) = download.next().await.map_err(unread)? {
         crc = crc32c::crc32c_append(crc, &piece);

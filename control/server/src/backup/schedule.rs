@@ -93,7 +93,8 @@ async fn repeat<F: Future<Output = Result<(), String>>, G: Future<Output = ()>>(
 }
 
 async fn write(backups: &Arc<Backups>, membership: &Membership) -> Result<(), String> {
-    let (snapshot, writer) = (membership.store.replica.snapshot().await, backups.clone());
+    let snapshot = membership.store.replica.snapshot().await;
+    let writer = backups.clone();
     let keys = Some(membership.store_keys.encryption.clone());
     let written = dhow_tasks::spawn_blocking(move || writer.write(snapshot, now(), keys))
         .await
@@ -114,7 +115,8 @@ async fn upload(
     let began = now();
     // A node that is down must not prevent the backup of everything else.
     let found = if backups.config.volumes { find_patiently(access, settled).await } else { Found::default() };
-    let (at, snapshot) = (now(), images.store.replica.snapshot().await);
+    let at = now();
+    let snapshot = images.store.replica.snapshot().await;
     let (archive, missing) = images::archive(images).await.map_err(|error| error.message)?;
     let folder = folder(bucket, &images.membership)?;
     let volumes = file::Volumes { archives: access.archives(found), may_skip: true };

@@ -39,7 +39,8 @@ impl StoredBackup {
     /// Lists the objects that may have the volumes which this backup in `folder` has skipped, the best first: those from
     /// before its successor, and then earlier ones. `keys` begin with a folder. Other clusters' folders do not count.
     pub fn substitutes(&self, folder: &str, keys: &[String]) -> Vec<Self> {
-        let (mut found, mut successors) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut successors = Vec::new();
         for key in keys {
             let Some((other, name)) = key.split_once('/') else { continue };
             let is_related = other == folder || cluster_of(other).is_some_and(|id| cluster_of(folder) == Some(id));
@@ -91,7 +92,9 @@ mod tests {
     fn a_restore_prefers_the_late_copy_of_its_backup_and_then_goes_back() {
         let whole = |folder: &str, at| format!("{folder}/{}", backup_key(Time::from_secs(at)));
         let late = |folder: &str, at| format!("{folder}/{}", late_key("pv", Time::from_secs(at)));
-        let (own, peer, foreign) = ("a-5f0c2a9e", "b-2-5f0c2a9e", "a-00000000");
+        let own = "a-5f0c2a9e";
+        let peer = "b-2-5f0c2a9e";
+        let foreign = "a-00000000";
         let keys = [
             whole(own, 10),
             late(own, 19),

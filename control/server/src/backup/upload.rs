@@ -52,7 +52,8 @@ pub(super) struct Target {
 pub(crate) async fn upload(access: VolumeAccess, request: Request<RequestBody>) -> Result<ApiResponse, ApiError> {
     let ((), answer) = upgrade::websocket(request.headers(), &[("v5.channel.k8s.io", ())])?;
     let query = Query::parse(request.uri().query().unwrap_or(""));
-    let (streams, node) = (access.streams.clone(), query.non_empty("node"));
+    let streams = access.streams.clone();
+    let node = query.non_empty("node");
     let target = match (query.non_empty("volume"), query.non_empty("snapshot")) {
         (Some(volume), None) => {
             target_of_volume(&access, volume, node, query.non_empty("replace") == Some("true")).await?
@@ -146,7 +147,8 @@ impl Survey {
         nodes.retain(|node| is_node(streams, node) && !taken.contains(node));
         let checks: Vec<_> = nodes.iter().map(|node| transfer::has(streams, node, data.source.place.clone())).collect();
         let answers: Vec<_> = futures_util::stream::iter(checks).buffered(CHECKS_MAX).collect().await;
-        let (mut with_data, mut silent) = (Vec::new(), None);
+        let mut with_data = Vec::new();
+        let mut silent = None;
         let mut lost: Vec<_> = data.awaited.iter().filter(|node| !is_node(streams, node)).cloned().collect();
         for (node, answer) in nodes.into_iter().zip(answers) {
             match answer {

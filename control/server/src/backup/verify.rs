@@ -61,7 +61,9 @@ pub(super) fn read(
     encryption: Option<Encryption>,
     registry: Option<&Path>,
 ) -> Result<(Verified, Contents), SnapshotError> {
-    let (mut state, mut tags, mut volumes) = (None, BTreeSet::new(), VolumeList::default());
+    let mut state = None;
+    let mut tags = BTreeSet::new();
+    let mut volumes = VolumeList::default();
     let mut damage = Vec::new();
     let mut salvage = |has_state: bool, what: &str, error: io::Error| {
         if !has_state || registry.is_none() || error.kind() != io::ErrorKind::InvalidData {
@@ -105,7 +107,8 @@ pub(super) fn read(
     let state = state.ok_or_else(|| SnapshotError::Read(io::Error::other(stateless)))?;
     let records: Vec<_> = state.objects.iter().filter(|it| &*it.key.resource == IMAGES).map(|it| it.tree()).collect();
     let missing_images = images::missing_in(|file| tags.contains(file), &records);
-    let (objects, revision) = (state.objects.len(), state.revision);
+    let objects = state.objects.len();
+    let revision = state.revision;
     let has_volumes = volumes.restorable.len() + volumes.lacking.len() + volumes.deleted.len() > 0;
     let omissions = if has_volumes { Vec::new() } else { omitted::among(state.objects.iter()) };
     Ok((state, Contents { objects, revision, images: tags.len(), missing_images, volumes, omissions, damage }))
@@ -177,7 +180,8 @@ mod tests {
         std::fs::write(files.path().join("file"), [1; 1000]).unwrap();
         let mut archive = Vec::new();
         dhow_volume::write_archive(files.path(), &mut archive, dhow_volume::Limits::new(u64::MAX)).unwrap();
-        let (half, whole) = (|| Ok(Bytes::copy_from_slice(&archive[..500])), || Ok(Bytes::from(archive.clone())));
+        let half = || Ok(Bytes::copy_from_slice(&archive[..500]));
+        let whole = || Ok(Bytes::from(archive.clone()));
         let failed = |why: &str| Err(why.to_owned());
         let name = |volume: &str| VolumeName { volume: volume.into(), namespace: String::new(), claim: String::new() };
         for (pieces, want) in [
@@ -191,7 +195,8 @@ mod tests {
         ] {
             let archives = [("a", vec![whole()]), ("bad", pieces), ("z", vec![whole()])];
             let archives = archives.map(|(volume, pieces)| (name(volume), Box::new(pieces.into_iter()) as Pieces));
-            let (mut backup, volumes) = (Vec::new(), Volumes { archives: archives.into(), may_skip: want.is_some() });
+            let mut backup = Vec::new();
+            let volumes = Volumes { archives: archives.into(), may_skip: want.is_some() };
             file::write(&mut backup, replica.snapshot().await, None, volumes).unwrap();
             let found = verify(&mut &backup[..], None).unwrap().volumes;
             assert_eq!(found.restorable, [name("a"), name("z")]);
@@ -201,7 +206,8 @@ mod tests {
             for at in backup.len() - 2 * archive.len()..backup.len() - 64 {
                 let mut zeroed = backup.clone();
                 zeroed[at..at + 32].fill(0);
-                let (mut reader, mut last) = (VolumeReader::open(&zeroed[..]).unwrap().unwrap(), None);
+                let mut reader = VolumeReader::open(&zeroed[..]).unwrap().unwrap();
+                let mut last = None;
                 let has_ended = loop {
                     match reader.next_volume().map(|next| next.map(|(name, _)| name)) {
                         Ok(None) => break true,

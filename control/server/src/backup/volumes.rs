@@ -89,7 +89,8 @@ impl VolumeAccess {
     /// Finds the volumes that have data. Call it before the state is read: it may annotate them.
     pub(super) async fn find(&self) -> Found {
         let all: Vec<_> = self.streams.store.replica.state().list(&volume_kind().resource(), None).cloned().collect();
-        let (mut found, mut checks) = (Found::default(), Vec::new());
+        let mut found = Found::default();
+        let mut checks = Vec::new();
         // A claim keeps a deleted volume in use.
         for volume in all.iter().filter(|volume| !volume.index.deleting || volume.part("status.phase") == "Bound") {
             let name = self.name_of(volume);
@@ -135,7 +136,8 @@ impl VolumeAccess {
     /// Returns `None` for a volume that has never been used.
     async fn check(&self, name: VolumeName, data: VolumeData) -> Result<Option<Available>, (VolumeName, String)> {
         let failed = |why: String| (name.clone(), why);
-        let (node, Source { place, is_unused }) = (data.node().map_err(failed)?.to_owned(), data.source);
+        let node = data.node().map_err(failed)?.to_owned();
+        let Source { place, is_unused } = data.source;
         match (transfer::has(&self.streams, &node, place.clone()).await.map_err(failed)?, is_unused) {
             (false, true) if self.is_withheld(&name) => {
                 return Err(failed(format!(
@@ -175,8 +177,10 @@ impl VolumeAccess {
     }
 
     fn archive(self, Available { name, node, source }: Available) -> Pieces {
-        let (streams, runtime) = (self.streams.clone(), tokio::runtime::Handle::current());
-        let (stalled, mut timeout) = (format!("node {node} has stopped sending; check its disk"), FIRST_PIECE_TIMEOUT);
+        let streams = self.streams.clone();
+        let runtime = tokio::runtime::Handle::current();
+        let stalled = format!("node {node} has stopped sending; check its disk");
+        let mut timeout = FIRST_PIECE_TIMEOUT;
         let export = async move { transfer::export(&streams, &node, source).await };
         let mut pieces = Box::pin(futures_util::stream::once(export).try_flatten());
         Box::new(std::iter::from_fn(move || {
@@ -246,7 +250,8 @@ impl VolumeAccess {
         volume: &str,
         change: impl Fn(&mut Tree, Time) -> Result<(), String> + Sync,
     ) -> Result<(), ApiError> {
-        let (kind, name) = (volume_kind(), Name { namespace: "", name: volume });
+        let kind = volume_kind();
+        let name = Name { namespace: "", name: volume };
         let written = self.admission.write(kind, false, |ctx| {
             let stored = ctx.view.get(&plan::key_of(kind, name));
             let mut tree = stored.ok_or_else(|| ApiError::not_found(&kind.resource(), volume))?.tree();

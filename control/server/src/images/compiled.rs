@@ -176,7 +176,8 @@ impl Compiled {
                 fs::remove_file(entry.path())?;
             }
         }
-        let (lanes, waiting) = ([Shares::new(1), Shares::new(1)], Shares::new(WAITING_MAX));
+        let lanes = [Shares::new(1), Shares::new(1)];
+        let waiting = Shares::new(WAITING_MAX);
         Ok(Self {
             certs,
             dir,
@@ -200,7 +201,8 @@ impl Compiled {
                     if_found(fs::remove_file(&path))?;
                     continue;
                 }
-                let (kind, digest) = (kind.to_owned(), format!("sha256:{code}"));
+                let kind = kind.to_owned();
+                let digest = format!("sha256:{code}");
                 // What was asked for lately is kept the longest.
                 File::open(&path)?.set_modified(SystemTime::now())?;
                 return Ok(Some(Found { path, kind, digest }));
@@ -313,7 +315,8 @@ fn wanted(digest: &str, settings: &str) -> Result<Wanted, ApiError> {
 }
 
 async fn find(compiled: &Arc<Compiled>, wanted: &Wanted) -> Result<Option<Found>, ApiError> {
-    let (compiled, wanted) = (compiled.clone(), wanted.clone());
+    let compiled = compiled.clone();
+    let wanted = wanted.clone();
     blocking(move || compiled.find(&wanted).map_err(failed)).await
 }
 
@@ -351,7 +354,8 @@ async fn make(
     }
     let Wanted { program: digest, settings } = wanted;
     info!(user = %user.name, digest, settings, "compiling a program for an agent");
-    let (doing, wanted) = (compiled.clone(), wanted.clone());
+    let doing = compiled.clone();
+    let wanted = wanted.clone();
     // It goes on when its client has gone: the next one finds the code. So its turn ends with it and not with the
     // client.
     blocking(move || {
@@ -441,7 +445,8 @@ async fn send(
     let length = file.metadata().await.map_err(failed)?.len();
     let offset = offset.filter(|offset| *offset < length).unwrap_or(0);
     file.seek(io::SeekFrom::Start(offset)).await.map_err(failed)?;
-    let (status, length) = (if offset > 0 { 206 } else { 200 }, length - offset);
+    let status = if offset > 0 { 206 } else { 200 };
+    let length = length - offset;
     let pieces = futures_util::stream::try_unfold(file, |mut file| async move {
         let mut piece = BytesMut::with_capacity(PIECE_BYTES);
         let read = file.read_buf(&mut piece).await?;

@@ -43,7 +43,8 @@ async fn sweep(images: &Arc<Images>) {
     if images.store.barrier().await.is_err() {
         return;
     }
-    let (registry, objects) = (images.registry.clone(), objects(images));
+    let registry = images.registry.clone();
+    let objects = objects(images);
     let swept = dhow_tasks::spawn_blocking(move || {
         let untagged = if registry.is_low_on_space() { Duration::ZERO } else { UNTAGGED_AGE_MAX };
         registry.sweep(Keep { used: &digests_in(&objects), untagged })

@@ -78,7 +78,8 @@ async fn have_agents_check(leader: &Leader) {
 
 /// Logs a change, and records it as an event of the API's Endpoints.
 async fn report(leader: &Leader, member: &Member, (kind, reason): (&str, &str), what: &str) {
-    let (message, at) = (format!("control node {} at {} {what}", member.name, member.address), now());
+    let message = format!("control node {} at {} {what}", member.name, member.address);
+    let at = now();
     warn!("{message}");
     let event = json!({
         "apiVersion": "v1", "kind": "Event",

@@ -158,7 +158,8 @@ pub(crate) async fn ensure_service(leader: &Leader) -> Result<(), String> {
         let mut others = state.list("services", None);
         match others.find(|other| meta::text(&other.tree(), "spec.clusterIP") == address) {
             Some(other) => {
-                let (namespace, name) = (&other.key.namespace, &other.key.name);
+                let namespace = &other.key.namespace;
+                let name = &other.key.name;
                 format!(
                     "its address {address} is in use by the Service `{name}` in `{namespace}`: delete that \
                  Service"

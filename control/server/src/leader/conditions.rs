@@ -42,6 +42,7 @@ pub(super) async fn run(leader: &Leader) {
 
 async fn write(leader: &Leader, (tree, part): Update) -> Result<(), ApiError> {
     let kind = Kinds::built_in().by_kind(meta::api_version(&tree), meta::kind(&tree));
-    let (kind, name) = (kind.ok_or_else(ApiError::no_such_path)?, Name { namespace: "", name: meta::name(&tree) });
+    let kind = kind.ok_or_else(ApiError::no_such_path)?;
+    let name = Name { namespace: "", name: meta::name(&tree) };
     leader.admission.write(kind, false, |ctx| plan::update_part(ctx, kind, name, tree.clone(), part)).await.map(drop)
 }

@@ -38,7 +38,8 @@ pub(crate) async fn search(membership: Arc<Membership>) {
 }
 
 async fn search_once(membership: &Membership) {
-    let (all, leader) = (membership.known_members(), membership.store.role.borrow().leader);
+    let all = membership.known_members();
+    let leader = membership.store.role.borrow().leader;
     // Followers have no link to each other unless they have had an election.
     let is_needed = |member: &Member| leader.is_none() || leader == Some(member.id) || membership.store.is_leader();
     let mut missing = membership.others();

@@ -142,7 +142,8 @@ pub(crate) fn attest(membership: &Membership, user: &User, body: &Bytes) -> Resu
 pub(crate) async fn join(membership: &Arc<Membership>, body: &Bytes) -> Result<ApiResponse, ApiError> {
     let request: Request = serde_json::from_slice(body)
         .map_err(|error| ApiError::bad_request(format!("invalid join request: {error}")))?;
-    let (name, witness) = (request.name.as_str(), request.witness);
+    let name = request.name.as_str();
+    let witness = request.witness;
     member::check_name(name).map_err(ApiError::bad_request)?;
     let address = read_address(&request.address)?;
     check_settings(&membership.ranges.settings(), &request.settings).map_err(conflict)?;
@@ -349,7 +350,8 @@ fn rights(membership: &Membership, request: &Request, status: &Status) -> Result
             "the token was used by a control node that is now a voter: {another}"
         )));
     }
-    let (expect, expires) = (Expect::At(object.revision), object.expires);
+    let expect = Expect::At(object.revision);
+    let expires = object.expires;
     Ok((May::Replace, Some(Token { key, tree, expect, expires })))
 }
 

@@ -43,7 +43,8 @@ pub(crate) async fn join(membership: &Membership, user: &User, body: RequestBody
     let body = read_body(body).await?;
     let request: Tree = serde_json::from_slice(&body)
         .map_err(|error| ApiError::bad_request(format!("the body is not JSON: {error}")))?;
-    let (name, csr) = (meta::text(&request, "name"), meta::text(&request, "csr"));
+    let name = meta::text(&request, "name");
+    let csr = meta::text(&request, "csr");
     check_name(name)?;
     membership.store.barrier().await?;
     membership.store.check_clock()?;

@@ -111,7 +111,8 @@ async fn follow_once(membership: &Membership) -> Result<(), ServerError> {
     let shared = membership.store.replica.state().get(&record()).cloned();
     // The leader shares one in a moment.
     let Some(shared) = shared else { return Ok(()) };
-    let (keys, key) = (&membership.store_keys, open(&membership.certs.founding_ca, &shared)?);
+    let keys = &membership.store_keys;
+    let key = open(&membership.certs.founding_ca, &shared)?;
     if keys.encryption.key() != key {
         keys.change(key.clone())?;
     }

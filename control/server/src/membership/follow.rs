@@ -136,7 +136,8 @@ async fn update_own_record(membership: &Membership) -> Result<(), WriteError> {
         return Ok(());
     }
     let mut ops = vec![membership.member.put(Expect::At(revision))];
-    let (old, new) = (recorded.claims(), membership.member.claims());
+    let old = recorded.claims();
+    let new = membership.member.claims();
     for given_back in old.iter().filter(|what| !new.contains(what)) {
         let key = dhow_gate::write::claims::claim_key(given_back);
         let claim = membership.store.replica.state().get(&key).cloned();

@@ -23,7 +23,9 @@ const REDIAL: Backoff = Backoff::new(Duration::from_millis(100), REDIAL_MAX);
 
 /// Connects to each other member until told to stop.
 pub(crate) async fn dial_members(membership: Arc<Membership>, nodes: Nodes, endpoint: Endpoint) {
-    let (mut changes, mut tasks, mut dialed) = (membership.members.subscribe(), JoinSet::new(), BTreeSet::new());
+    let mut changes = membership.members.subscribe();
+    let mut tasks = JoinSet::new();
+    let mut dialed = BTreeSet::new();
     loop {
         for member in membership.others() {
             if !member.witness && dialed.insert(member.id) {

@@ -49,7 +49,8 @@ pub(crate) async fn start(membership: &Arc<Membership>, tasks: &Tasks, mut reque
         // The task repeats and reports a failure.
         apply(membership, &mut request).await.ok();
     }
-    let (membership, stop) = (membership.clone(), tasks.stop_token());
+    let membership = membership.clone();
+    let stop = tasks.stop_token();
     tasks.spawn("hardening", async move {
         stop.or(follow(&membership, request)).await;
     });
@@ -72,7 +73,8 @@ pub(crate) fn problems(membership: &Membership, members: &[Member], reports: &[T
 }
 
 async fn follow(membership: &Membership, mut request: Request) {
-    let (store, mut logged) = (&membership.store, Vec::new());
+    let store = &membership.store;
+    let mut logged = Vec::new();
     // The watch begins first, so that no change is missed.
     while let Ok(mut namespaces) = store.replica.watch(Filter::new("namespaces", None), From::Now) {
         let failure = apply(membership, &mut request).await.err();

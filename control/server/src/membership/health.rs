@@ -25,7 +25,8 @@ pub(crate) const NO_QUORUM: &str = "this control node cannot reach a majority of
 pub(crate) async fn monitor(membership: Arc<Membership>) {
     let store = &membership.store;
     let monitoring = async {
-        let (mut current_at, mut leader) = (Instant::now(), store.role.borrow().leader);
+        let mut current_at = Instant::now();
+        let mut leader = store.role.borrow().leader;
         let mut clock = (None, false);
         loop {
             let is_alone = membership.members.borrow().len() < 2;

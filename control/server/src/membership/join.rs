@@ -121,7 +121,8 @@ pub(crate) async fn join(join: &Join, who: JoiningMember<'_>, dir: &Path) -> Res
     let server = join.server.trim_end_matches('/');
     let refused = |why: &str| refusal(server, why);
     let key_pem = dhow_pki::new_key()?;
-    let (request, witness) = (who.request(&key_pem)?, who.witness);
+    let request = who.request(&key_pem)?;
+    let witness = who.witness;
     let has_token = !join.token.trim().is_empty();
     // A service keeps the token of its first start, which has long expired when its certificate is needed.
     let as_former = match who.former {

@@ -258,7 +258,8 @@ impl Links {
     /// Where the connection of a caller lives: with the links if another member listens at its address, else with the
     /// usual workers. A member that calls from elsewhere, through a NAT, is served as well and not as fast.
     pub(crate) fn runtime_selector(&self) -> impl Fn(SocketAddr) -> Handle + Send + 'static {
-        let (links, usual) = (Arc::downgrade(&self.0), self.0.workers.clone());
+        let links = Arc::downgrade(&self.0);
+        let usual = self.0.workers.clone();
         move |from| {
             let links = links.upgrade();
             let is_member =
@@ -283,7 +284,8 @@ impl Links {
         let peer = Arc::new(Peer { id, address, candidates, key, is_witness, connection, queue });
         peers.insert(id, peer.clone());
         drop(peers);
-        let (links, sending) = (self.clone(), peer.clone());
+        let links = self.clone();
+        let sending = peer.clone();
         let _entered = self.0.thread.enter();
         self.0.tasks.spawn("sender to a control node", async move {
             let stop = links.0.stop.clone();
@@ -309,7 +311,8 @@ impl Links {
     /// Makes a connection the one to a peer, and serves what comes over it.
     fn keep(&self, peer: &Arc<Peer>, connection: Connection) {
         *peer.connection.lock() = Some(connection.clone());
-        let (links, id) = (self.clone(), peer.id);
+        let links = self.clone();
+        let id = peer.id;
         let _entered = self.0.thread.enter();
         self.0.tasks.spawn("link to a control node", async move {
             let why = links.0.stop.or(links.serve(id, &connection)).await;
@@ -474,7 +477,8 @@ impl Links {
     }
 
     async fn stream_snapshot(&self, to: u64, snapshot: Snapshot) -> Result<(), QuicError> {
-        let (links, peer) = (self.clone(), self.peer(to));
+        let links = self.clone();
+        let peer = self.peer(to);
         let opening = async move { links.open(&peer, StreamHeader::Snapshot { cluster: links.0.cluster.0 }).await };
         let (_connection, mut stream) = on(&self.0.thread, opening).await.map_err(lost)??;
         for chunk in snapshot {

@@ -96,7 +96,8 @@ pub(crate) struct Member {
 impl Member {
     /// A member that stores objects and runs this version.
     pub(crate) fn new(id: u64, name: &str, address: SocketAddr) -> Member {
-        let (name, version) = (name.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+        let name = name.to_owned();
+        let version = env!("CARGO_PKG_VERSION").to_owned();
         let commit = dhow_metrics::process::commit().map(str::to_owned);
         Member { id, name, address, witness: false, version, commit, names: Vec::new(), host: None, key_id: None }
     }

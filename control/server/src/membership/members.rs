@@ -61,7 +61,8 @@ pub(crate) async fn handle(
         let ca = membership.certs.ca().record.without_key();
         let mut addresses = membership.links.linked();
         addresses.push((membership.member.id, membership.member.address));
-        let (members, removed) = (membership.known_members(), membership.links.removed());
+        let members = membership.known_members();
+        let removed = membership.links.removed();
         let records = json!({"members": members, "removed": removed, "ca": ca, "addresses": addresses});
         return Ok(response::tree(200, &records, Style::PLAIN));
     }
@@ -196,7 +197,8 @@ fn no_leader() -> ApiError {
 /// lost.
 async fn add(membership: &Membership, body: &Bytes) -> Result<ApiResponse, ApiError> {
     let request = read_json(body)?;
-    let (name, witness) = (meta::text(&request, "name"), request["witness"] == true);
+    let name = meta::text(&request, "name");
+    let witness = request["witness"] == true;
     member::check_name(name).map_err(ApiError::bad_request)?;
     let former = admit::check_name(membership, &JoinRequest { name, address: None, witness }).await?;
     let what = if witness { TokenFor::Witness(name) } else { TokenFor::Member(Some(name)) };

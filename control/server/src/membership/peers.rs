@@ -45,7 +45,8 @@ async fn poll_once(membership: &Membership) {
 
 /// Returns the member's time. The request has no certificate, which a restored cluster would refuse.
 async fn poll_one(membership: &Membership, member: &Member) -> Option<Time> {
-    let (server, ca_pem) = (member.url(), Some(membership.certs.ca_pem()));
+    let server = member.url();
+    let ca_pem = Some(membership.certs.ca_pem());
     let config = dhow_client::Config {
         server,
         others: Vec::new(),

@@ -90,7 +90,8 @@ impl Ranges {
         let services = wanted.services.filter(|text| !is_recorded(text));
         let service_cidr = services.map_or(base.service_cidr, str::to_owned);
         let ranges = Ranges { service_cidr, cluster_cidr: wanted.pods.map_or(base.cluster_cidr, str::to_owned) };
-        let (services, pods) = (ranges.services()?, ranges.pods()?);
+        let services = ranges.services()?;
+        let pods = ranges.pods()?;
         for service in services.cidrs().iter().filter_map(|text| text.parse::<Cidr>().ok()) {
             if let Some(pod) = pods.all().find(|pod| pod.overlaps(service)) {
                 return Err(ServerError::Refused(format!("the Pod range {pod} overlaps the Service range {service}")));
@@ -108,7 +109,8 @@ impl Ranges {
             );
             return Err(ServerError::Refused(why));
         }
-        let (new, old) = (self.pods()?, stored.pods()?);
+        let new = self.pods()?;
+        let old = stored.pods()?;
         if !old.ipv4.iter().all(|old| new.ipv4.iter().any(|new| new.covers(*old)))
             || old.ipv6.is_some_and(|old| new.ipv6 != Some(old))
         {

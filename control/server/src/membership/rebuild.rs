@@ -57,7 +57,8 @@ pub(crate) fn move_aside(dir: &Path, prefix: &str, parts: &[&str]) -> Result<Pat
     let failed = |path: &Path, source| ServerError::Io { path: path.to_owned(), source };
     std::fs::create_dir(&aside).map_err(|source| failed(&aside, source))?;
     for part in parts.iter().filter(|part| dir.join(part).exists()) {
-        let (from, to) = (dir.join(part), aside.join(part));
+        let from = dir.join(part);
+        let to = aside.join(part);
         std::fs::rename(&from, &to).map_err(|source| failed(&from, source))?;
     }
     Ok(aside)
@@ -70,7 +71,8 @@ mod tests {
     #[test]
     fn what_made_a_member_is_moved_and_the_rest_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let (data, at) = (dir.path(), |path: &str| dir.path().join(path));
+        let data = dir.path();
+        let at = |path: &str| dir.path().join(path);
         assert_eq!(set_aside(data).unwrap(), None);
         for round in 1..=2 {
             for part in ["store", "pki", "backups"] {

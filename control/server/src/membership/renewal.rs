@@ -43,7 +43,8 @@ pub(crate) async fn renew_periodically(membership: Arc<Membership>) {
         clock.mark_changed();
     }
     // A witness that was off for long begins with a certificate that is over.
-    let (mut least, mut chance) = (Duration::ZERO, seed().unwrap_or_default());
+    let mut least = Duration::ZERO;
+    let mut chance = seed().unwrap_or_default();
     let mut ca = membership.certs.ca_changes();
     loop {
         let due =

@@ -119,7 +119,8 @@ async fn confirmed(membership: &Membership, name: &str) -> Result<ApiResponse, A
         }
     };
     let replies = join_all(members.iter().map(|member| tokio::time::timeout(CONFIRM_MAX, is_up_to_date(member)))).await;
-    let (mut outdated, mut silent) = (Vec::new(), Vec::new());
+    let mut outdated = Vec::new();
+    let mut silent = Vec::new();
     for (member, reply) in members.iter().zip(replies) {
         match reply {
             Ok(true) => {}

@@ -40,11 +40,13 @@ pub(crate) fn lag_of(progress: &Progress, status: &Status) -> Option<u64> {
 
 /// This member's problems, each with its fix.
 pub(crate) fn problems(membership: &Membership, status: Option<&Status>) -> Vec<String> {
-    let (store, mut problems) = (&membership.store, Vec::new());
+    let store = &membership.store;
+    let mut problems = Vec::new();
     let disk =
         status.map(|status| &status.disk).filter(|disk| disk.why_full.is_some() || disk.free_bytes < FREE_BYTES_MIN);
     if let Some(disk) = disk {
-        let (dir, free_mib) = (membership.dir(), disk.free_bytes >> 20);
+        let dir = membership.dir();
+        let free_mib = disk.free_bytes >> 20;
         problems.push(format!("its disk is almost full ({free_mib} MiB free): free space for {}", dir.display()));
     }
     let skews = store.clock.offsets().into_iter().map(|(_, offset)| offset);

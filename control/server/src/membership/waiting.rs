@@ -32,7 +32,9 @@ const REQUEST_BYTES_MAX: usize = 4_096;
 
 /// Records a device's request, or gives it its certificate once that is approved. `body` is that of its join.
 pub(super) async fn join(membership: &Membership, user: &User, body: &Tree) -> Result<ApiResponse, ApiError> {
-    let (device, pem, store) = (meta::text(body, "name"), meta::text(body, "csr"), &membership.store);
+    let device = meta::text(body, "name");
+    let pem = meta::text(body, "csr");
+    let store = &membership.store;
     if !meta::truth(body, "acceptsName") {
         return Err(ApiError::bad_request("a token from `dhow token create --pending` needs an agent of 0.6 or later"));
     } else if pem.len() > REQUEST_BYTES_MAX {
@@ -145,7 +147,8 @@ async fn admit(
     let certificate =
         membership.certs.sign_node((name, description), &names, pem).map_err(|it| invalid_request(&it))?;
     meta::set(&mut tree, "status.certificate", STANDARD.encode(&certificate));
-    let (value, expect) = (tree.to_string().into(), Expect::At(stored.revision));
+    let value = tree.to_string().into();
+    let expect = Expect::At(stored.revision);
     let mut ops = vec![Op::Put { key: stored.key.clone(), value, expect, expires: None }];
     ops.push(keys::enroll(name, key, &all, &store.view()));
     // An approval in advance that is left over would admit a second machine.

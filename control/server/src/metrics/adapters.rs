@@ -120,7 +120,8 @@ mod tests {
     #[test]
     fn names_of_metrics_stay_one_part_of_the_path() {
         let external = |metric: &str| {
-            let (namespace, series) = ("a".to_owned(), "queue=jobs".to_owned());
+            let namespace = "a".to_owned();
+            let series = "queue=jobs".to_owned();
             path(Kinds::built_in(), &Question::External { namespace, metric: metric.to_owned(), series }).unwrap().1
         };
         assert_eq!(external("depth"), "namespaces/a/depth?labelSelector=queue%3Djobs");

@@ -44,7 +44,9 @@ impl DevicePages {
     }
 
     pub(super) fn put(&self, node: &str, topic: Topic, pods: u64, page: &[u8], now: Instant) {
-        let (mut all, key, activity) = (self.0.lock(), (node.to_owned(), topic), activity(topic, page));
+        let mut all = self.0.lock();
+        let key = (node.to_owned(), topic);
+        let activity = activity(topic, page);
         let same = all.remove(&key).filter(|kept| (kept.activity, kept.pods) == (activity, pods));
         if page.len() <= BYTES_MAX {
             let calm_since = same.map_or(now, |kept| kept.calm_since);
@@ -81,8 +83,8 @@ mod tests {
 
     #[test]
     fn a_calm_device_is_asked_about_once_an_hour() {
-        let (probes, requests) =
-            (r#"dhow_traffic_requests_total{source_workload="node"}"#, "dhow_traffic_requests_total{}");
+        let probes = r#"dhow_traffic_requests_total{source_workload="node"}"#;
+        let requests = "dhow_traffic_requests_total{}";
         // A reader asks every five seconds for a day, while one counter grows.
         for (topic, counter, pods_change, expected) in [
             (Topic::Traffic, probes, false, 25..40),
@@ -93,9 +95,12 @@ mod tests {
             (Topic::Usage, requests, false, 25..40),
             (Topic::Usage, requests, true, 17_280..17_281),
         ] {
-            let (pages, start, mut fetches) = (DevicePages::default(), Instant::now(), 0);
+            let pages = DevicePages::default();
+            let start = Instant::now();
+            let mut fetches = 0;
             for step in 0..17_280 {
-                let (now, pods) = (start + Duration::from_secs(5 * step), if pods_change { step } else { 0 });
+                let now = start + Duration::from_secs(5 * step);
+                let pods = if pods_change { step } else { 0 };
                 if pages.get("till", topic, pods, now).is_none() {
                     pages.put("till", topic, pods, format!("{counter} {step}").as_bytes(), now);
                     fetches += 1;

@@ -125,7 +125,9 @@ async fn traffic(metrics: &Metrics, user: &User, namespace: Option<&str>, topic:
         (node, page)
     });
     let mut pages = asked.buffer_unordered(NODES_AT_ONCE);
-    let (mut entries, mut bytes, mut missing) = (Vec::new(), 0, BTreeSet::new());
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    let mut missing = BTreeSet::new();
     let mut readable = BTreeMap::<String, bool>::new();
     while let Some((node, page)) = pages.next().await {
         let Some(page) = page.ok().filter(|_| bytes < TRAFFIC_BYTES_MAX) else {

@@ -41,7 +41,8 @@ fn labeled(name: &'static str, label: &str, value: f64) -> (Labels, f64) {
 }
 
 fn consensus(page: &mut Page, membership: &Membership, status: &Status) {
-    let (store, others) = (&membership.store, membership.others());
+    let store = &membership.store;
+    let others = membership.others();
     page.gauge("dhow_consensus_term", "Current consensus term", one(status.term));
     page.gauge("dhow_consensus_leader", "Whether this control node is the leader", one(store.is_leader().into()));
     page.gauge(
@@ -51,7 +52,8 @@ fn consensus(page: &mut Page, membership: &Membership, status: &Status) {
     );
     page.gauge("dhow_consensus_members", "Number of control nodes in the cluster", one(others.len() as u64 + 1));
     let name_of = |id: u64| others.iter().find(|member| member.id == id).map(|member| member.name.as_str());
-    let (mut up, mut lags) = (Vec::new(), Vec::new());
+    let mut up = Vec::new();
+    let mut lags = Vec::new();
     for (name, progress) in status.progress.iter().filter_map(|progress| Some((name_of(progress.member)?, progress))) {
         up.push(labeled("member", name, u8::from(progress.active).into()));
         lags.extend(status::lag_of(progress, status).map(|lag| labeled("member", name, lag as f64)));
@@ -102,7 +104,8 @@ fn backups_and_certificates(page: &mut Page, membership: &Membership) {
     );
     let every = plain(backups.every.map(|every| every.as_secs_f64()));
     page.gauge("dhow_backup_interval_seconds", "Time between automatic backups", every);
-    let (ca, own) = (membership.certs.ca(), membership.certs.identity());
+    let ca = membership.certs.ca();
+    let own = membership.certs.identity();
     let ends = [("ca", &ca.record.ca_cert), ("server", &own.cert_pem)].into_iter().filter_map(|(name, pem)| {
         Some(labeled("certificate", name, seconds(dhow_pki::certificate_info_pem(pem).ok()?.not_after)))
     });

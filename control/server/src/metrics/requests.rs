@@ -104,7 +104,9 @@ impl Requests {
 
     pub(crate) fn add_to(&self, page: &mut Page) {
         let counts = self.lock();
-        let (mut totals, mut terminations, mut durations) = (Vec::new(), Vec::new(), Vec::new());
+        let mut totals = Vec::new();
+        let mut terminations = Vec::new();
+        let mut durations = Vec::new();
         for (kind, (codes, histogram)) in &counts.kinds {
             let with_code = |code: &u16| [kind.labels(), vec![("code", code.to_string())]].concat();
             let series = |(code, count): (&u16, &u64)| (with_code(code), *count as f64);
@@ -139,7 +141,8 @@ mod tests {
             ("POST", "/v1/pods/eviction", 429, false),
             ("CONNECT", "/v1/pods/proxy", 504, false),
         ] {
-            let (requests, mut page) = (Requests::default(), Page::default());
+            let requests = Requests::default();
+            let mut page = Page::default();
             requests.count(RequestKind { verb, resource: resource.to_owned(), scope: "" }, true, code, Duration::ZERO);
             requests.add_to(&mut page);
             let is_counted = page.text().unwrap().contains("apiserver_request_terminations_total{");

@@ -246,7 +246,8 @@ fn head(object: &Tree, said: &Tree) -> Option<Map<String, Tree>> {
 
 /// A length of time as Go writes it.
 fn duration(ms: u64) -> String {
-    let (minutes, rest) = (ms / 60_000, ms % 60_000);
+    let minutes = ms / 60_000;
+    let rest = ms % 60_000;
     let mut seconds = format!("{}.{:03}", rest / 1000, rest % 1000);
     seconds.truncate(seconds.trim_end_matches('0').trim_end_matches('.').len());
     if minutes == 0 { format!("{seconds}s") } else { format!("{minutes}m{seconds}s") }

@@ -188,7 +188,8 @@ mod tests {
     async fn the_previous_ca_is_trusted_only_until_the_rotation_is_finished() {
         let founding = Ca::create("dhow-ca", now()).unwrap();
         let during = CaRecord::of(&founding).rotated(&founding, now()).unwrap();
-        let (after, successor) = (during.finished(), during.open(&founding).unwrap());
+        let after = during.finished();
+        let successor = during.open(&founding).unwrap();
         assert!(accepts(&during.trusted_pem(), &founding).await && accepts(&during.trusted_pem(), &successor).await);
         assert!(!accepts(&after.trusted_pem(), &founding).await && accepts(&after.trusted_pem(), &successor).await);
         assert!(matches!(after.without_key().open(&founding), Err(PkiError::NoKey)));

@@ -187,7 +187,8 @@ impl Certs {
 
     /// The identity of a node that runs in this process.
     pub(crate) fn issue_node(&self, name: &str, key_pem: &str) -> Result<Identity, PkiError> {
-        let (subject, names) = (pki::node_subject(name), [San::Dns(name.to_owned())]);
+        let subject = pki::node_subject(name);
+        let names = [San::Dns(name.to_owned())];
         self.ca().signer.issue_for(key_pem, &subject, &names, Usage::Both, now(), self.valid_ms)
     }
 

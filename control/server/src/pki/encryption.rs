@@ -205,7 +205,8 @@ mod tests {
         let moved = StoreKeys::open(dir.path(), Some(&apart)).unwrap();
         assert_eq!(moved.encryption.key(), second);
         assert!(dir.path().join(FILE).exists());
-        let (foreign, link) = (dir.path().join("foreign"), dir.path().join("link"));
+        let foreign = dir.path().join("foreign");
+        let link = dir.path().join("link");
         write(&foreign, &[random().unwrap()], &[]).unwrap();
         std::os::unix::fs::symlink(dir.path().join(FILE), &link).unwrap();
         for no_copy in [foreign, link, dir.path().join(FILE)] {

@@ -119,7 +119,8 @@ impl Holders {
     /// Completes when a change made after this call leaves the credential revoked. Call it before [`Holders::check`], so
     /// that no change falls between the two.
     pub(crate) fn revocation(&self, credential: Credential) -> impl Future<Output = ()> + Send + use<> {
-        let (store, record) = (self.store.clone(), credential.record());
+        let store = self.store.clone();
+        let record = credential.record();
         let is_user = matches!(credential.holder, Holder::User { .. });
         let filter = Filter::new(record.resource.clone(), None);
         let mut watch = store.replica.watch(filter.clone(), From::Now).ok();

@@ -42,7 +42,8 @@ pub(crate) struct IssuedCertificates {
 /// The CA of the cluster, if the data directory has it.
 pub(crate) fn load_ca(data_dir: &Path) -> Result<Option<Ca>, ServerError> {
     let dir = data_dir.join(DIR);
-    let (cert, key) = (read(&dir, CA_CERT)?, read(&dir, CA_KEY)?);
+    let cert = read(&dir, CA_CERT)?;
+    let key = read(&dir, CA_KEY)?;
     let mismatch = |error| PkiError::Malformed(format!("`{CA_CERT}` or `{CA_KEY}`: {error}")).into();
     cert.zip(key).map(|(cert, key)| Ca::load(&cert, &key).map_err(mismatch)).transpose()
 }
@@ -79,7 +80,8 @@ pub(crate) fn rebuild(
     stored: Option<CaRecord>,
     kept: Option<CaRecord>,
 ) -> Result<StoredKeys, ServerError> {
-    let (dir, stored) = (data_dir.join(DIR), stored.unwrap_or_else(|| CaRecord::of(&ca)));
+    let dir = data_dir.join(DIR);
+    let stored = stored.unwrap_or_else(|| CaRecord::of(&ca));
     let is_behind = kept.as_ref().is_some_and(|kept| kept.generation < stored.generation);
     let record = kept.filter(|kept| kept.generation > stored.generation).unwrap_or(stored);
     let json = serde_json::json!(record).to_string();

@@ -301,7 +301,8 @@ pub(crate) fn protobuf_list(
         let pieces = [head(len)?, bytes].map(|piece| Ok(Bytes::from(piece)));
         return Ok(in_pieces(200, len, Retained(size), futures_util::stream::iter(pieces), style));
     }
-    let (mut scratch, mut len) = (Vec::new(), 0);
+    let mut scratch = Vec::new();
+    let mut len = 0;
     for item in &items {
         scratch.clear();
         put(&mut scratch, item)?;

@@ -97,7 +97,8 @@ impl Table {
         self.edit(address, |own| own.remove(&id)).expect("a rank names a provisional connection").abort();
         self.evictions += 1;
         if self.evictions.is_power_of_two() {
-            let (limit, closed) = (self.open, self.evictions);
+            let limit = self.open;
+            let closed = self.evictions;
             tracing::warn!(limit, closed, %address, count, "too many connections; closing those of the busiest address");
         }
         self.open -= 1;
@@ -229,7 +230,9 @@ mod tests {
 
     #[test]
     fn devices_connect_from_the_address_of_a_flood() {
-        let (all, mut flood, mut devices) = (Connections::new(FILES), Vec::new(), Vec::new());
+        let all = Connections::new(FILES);
+        let mut flood = Vec::new();
+        let mut devices = Vec::new();
         for number in 0..100 {
             let device = open(&all, NAT);
             flood.extend((0..10).map(|_| open(&all, NAT)));

@@ -113,7 +113,8 @@ async fn connection(socket: Socket, dropped: oneshot::Receiver<()>, peer: Socket
     }
     let (ping, ping_timeout) = site_of(&app, certificate.as_deref())
         .map_or(PING, |profile| (Duration::from_millis(profile.heartbeat_ms * SITE_PING.0), SITE_PING.1));
-    let (closing, own) = (closing.boxed().shared(), connection.clone());
+    let closing = closing.boxed().shared();
+    let own = connection.clone();
     let signal = closing.clone();
     let service = service_fn(move |mut request: Request<Incoming>| {
         if app.audit.is_some() {

@@ -109,7 +109,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_response_counts_uncompressed_until_its_last_piece_is_dropped() {
-        let (unsent, content) = (Unsent::default(), Bytes::from(vec![0; CALLER_BYTES_MAX / 16]));
+        let unsent = Unsent::default();
+        let content = Bytes::from(vec![0; CALLER_BYTES_MAX / 16]);
         let [noisy, sibling, quiet] =
             [("a", "x"), ("a", "y"), ("b", "x")].map(|(of, name)| User::service_account(of, name));
         for gzip in [true, false] {

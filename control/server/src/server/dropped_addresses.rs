@@ -55,7 +55,8 @@ mod tests {
     fn addresses_and_names_are_dropped_unless_they_are_still_served() {
         let names = vec!["Dhow.Example".to_owned()];
         let recorded = Member { names, ..Member::new(1, "a", "192.0.2.1:6443".parse().unwrap()) };
-        let (address, name) = ("the address 192.0.2.1:6443", "the name `Dhow.Example`");
+        let address = "the address 192.0.2.1:6443";
+        let name = "the name `Dhow.Example`";
         for (bound, served, expected) in [
             ("192.0.2.1:6443", "192.0.2.1 dhow.example", &[][..]),
             ("0.0.0.0:6443", "192.0.2.1 dhow.example", &[]),

@@ -17,7 +17,8 @@ pub(super) fn pause(state: &State, now: Time) -> Vec<Txn> {
         .flat_map(|resource| state.list(resource, None))
         .filter_map(|object| {
             let tree = changed(&object.key.resource, &object.tree(), now)?;
-            let (key, expect) = (object.key.clone(), Expect::At(object.revision));
+            let key = object.key.clone();
+            let expect = Expect::At(object.revision);
             Some(Op::Put { key, value: tree.to_string().into(), expect, expires: None })
         });
     ops.collect::<Vec<Op>>().chunks(OBJECTS_MAX).map(|ops| Txn { ops: ops.to_vec() }).collect()
@@ -51,8 +52,8 @@ mod tests {
         };
         for object in [json!({"status": status("Complete")}), set("Observing")] {
             let paused = changed("", &object).unwrap();
-            let (controls, status) =
-                (waves::Controls::of(&paused, &mut Vec::new()), waves::Status::of(&paused).unwrap());
+            let controls = waves::Controls::of(&paused, &mut Vec::new());
+            let status = waves::Status::of(&paused).unwrap();
             assert!(controls.paused && controls.is_restored);
             assert_eq!((status.record.undoing, status.record.observed_since), (false, None));
         }

@@ -23,7 +23,8 @@ pub(super) fn mark(state: &State, generation: u64) -> Vec<Txn> {
             None => return None,
         };
         meta::set_annotation(&mut tree, name, &value);
-        let (key, expect) = (volume.key.clone(), Expect::At(volume.revision));
+        let key = volume.key.clone();
+        let expect = Expect::At(volume.revision);
         Some(Op::Put { key, value: tree.to_string().into(), expect, expires: None })
     };
     let objects = state.list("persistentvolumes", None).chain(state.list(CLAIMS, None));

@@ -240,7 +240,9 @@ async fn serve(
         spans,
         is_starting: AtomicBool::new(true),
     });
-    let (membership, nodes, forwarded) = (app.membership.clone(), app.streams.nodes.clone(), link_tasks.clone());
+    let membership = app.membership.clone();
+    let nodes = app.streams.nodes.clone();
+    let forwarded = link_tasks.clone();
     if !membership.member.witness {
         background.spawn("forwarding", forwarding::dial_members(membership.clone(), nodes.clone(), endpoint.clone()));
     }
@@ -251,7 +253,8 @@ async fn serve(
             links.accepted(connection);
         }
     };
-    let (on_heartbeat, outage) = (heartbeats::handler(app.membership.clone()), app.store.health.outage.subscribe());
+    let on_heartbeat = heartbeats::handler(app.membership.clone());
+    let outage = app.store.health.outage.subscribe();
     let accepting = app.streams.nodes.clone().accept(
         endpoint.clone(),
         crate::streams::nodes::LinkParts { holders, on_heartbeat, outage },
@@ -299,7 +302,8 @@ async fn serve(
     app.is_starting.store(false, Ordering::Release);
     accept.into_iter().for_each(|accept| tasks.spawn("accept", accept));
     info!(address = %bound, member = app.membership.member.id, name = app.membership.member.name, "serving the API");
-    let (ca_pem, links) = (app.certs.ca_pem(), link_tasks.clone());
+    let ca_pem = app.certs.ca_pem();
+    let links = link_tasks.clone();
     Ok(Server { app, bound, admin, ca_pem, kubeconfig, set_aside, has_defaults, endpoint, tasks, background, links })
 }
 
@@ -335,7 +339,8 @@ fn current_keys(
     kept: Result<StoredKeys, ServerError>,
     replica: &Replica,
 ) -> Result<StoredKeys, ServerError> {
-    let (cluster, (record, _)) = (Cluster::of(&replica.state()), CaRecord::stored(&replica.state()));
+    let cluster = Cluster::of(&replica.state());
+    let (record, _) = CaRecord::stored(&replica.state());
     let Some((cluster, _)) = cluster else { return kept };
     pki::rebuild(dir, Ca::load(&cluster.ca_cert, &cluster.ca_key)?, record, kept.ok().map(|kept| kept.record))
 }
@@ -564,7 +569,8 @@ fn former(dir: &Path) -> Option<FormerIdentity> {
         .filter(|file| has_recorded_key(dir, file) && member::superseded_by(dir).is_none())?;
     let StoredKeys { ca, record, given } = pki::load(dir, file.witness).ok()??;
     let made = || {
-        let (subject, key_pem) = (pki::member_subject(file.id), pki::server_key(dir).ok()?);
+        let subject = pki::member_subject(file.id);
+        let key_pem = pki::server_key(dir).ok()?;
         record.open(&ca).ok()?.issue_for(&key_pem, &subject, &[], Usage::Client, now(), FORMER_VALID_MS).ok()
     };
     let identity = given.map_or_else(made, |given| Some(given.identity))?;
@@ -765,7 +771,8 @@ async fn found(config: &Config, address: SocketAddr, tasks: &Tasks) -> Result<Op
     authority::check_founding_time(now()).map_err(|why| place(dir, format!("cannot be initialized: {why}")))?;
     let key_pem = pki::founding_key(dir)?;
     let key_id = Some(KeyId::of_private_key(&key_pem)?);
-    let (names, host) = (config.tls_sans.clone(), pki::host_name());
+    let names = config.tls_sans.clone();
+    let host = pki::host_name();
     let member = Member { names, host, key_id, ..Member::new(FOUNDER, &name, address) };
     let id = ClusterId::random()?;
     let (replica, links, store_keys) = open_store(config, &member, Start::New, (id, &[]), tasks).await?;

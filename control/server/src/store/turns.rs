@@ -126,9 +126,11 @@ mod tests {
 
     #[tokio::test]
     async fn writers_take_turns_and_leave_no_queue_behind() {
-        let (turns, [a, b]) = (Turns::default(), ["a", "b"].map(|name| Key::new("configmaps", "default", name)));
+        let turns = Turns::default();
+        let [a, b] = ["a", "b"].map(|name| Key::new("configmaps", "default", name));
         let txn = Txn::one(Op::Delete { key: a.clone(), expect: Expect::Any, last: None });
-        let (mut first, mut second) = (turns.begin(), turns.begin());
+        let mut first = turns.begin();
+        let mut second = turns.begin();
         assert_eq!(second.contended(&txn), None);
         first.wait_for(a.clone()).await;
         second.wait_for(b.clone()).await;
@@ -146,8 +148,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_write_with_a_wait_limit_passes_a_slow_one_once() {
-        let (turns, key) = (Turns::default(), Key::new("pods", "default", "a"));
-        let (mut slow, mut fast) = (turns.begin(), turns.begin());
+        let turns = Turns::default();
+        let key = Key::new("pods", "default", "a");
+        let mut slow = turns.begin();
+        let mut fast = turns.begin();
         slow.wait_for(key.clone()).await;
         fast.wait_max = Some(Duration::from_secs(1));
         fast.wait_for(key.clone()).await;

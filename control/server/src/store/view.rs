@@ -55,7 +55,8 @@ impl ReplicaView<'_> {
     }
 
     fn current<'i, T: Index>(&self, cached: &'i CachedIndex<T>) -> Locked<'i, T> {
-        let (resources, mut known) = (T::resources(), cached.lock());
+        let resources = T::resources();
+        let mut known = cached.lock();
         let (revision, changed) = self.changes(known.0, |resource| resources.iter().any(|own| own == resource));
         known.1.update(self, changed);
         known.0 = Some(revision);

@@ -102,10 +102,14 @@ impl Store {
         mut hooks: impl WriteHooks,
         mut plan: impl FnMut(&Context<'_>) -> Result<Plan, ApiError>,
     ) -> Result<CompletedWrite, ApiError> {
-        let (resource, end) = (kind.stored().resource(), Instant::now() + RETRY_TIMEOUT);
-        let (mut turn, mut pinned, mut is_settled) = (self.turns.begin(), Pinned::default(), false);
+        let resource = kind.stored().resource();
+        let end = Instant::now() + RETRY_TIMEOUT;
+        let mut turn = self.turns.begin();
+        let mut pinned = Pinned::default();
+        let mut is_settled = false;
         turn.wait_max = hooks.consultation().map(|_| WAIT_MAX_WITHOUT_CALLS);
-        let (mut last_rejected, mut repeats) = (None, 0);
+        let mut last_rejected = None;
+        let mut repeats = 0;
         let mut moment = (now(), seed()?);
         loop {
             if Instant::now() >= end {
@@ -120,9 +124,12 @@ impl Store {
                     pinned: &pinned,
                     bytes_max: self.bytes_max,
                 };
-                let (services, by, user) = (self.services, By::Cluster, None);
+                let services = self.services;
+                let by = By::Cluster;
+                let user = None;
                 let (now, seed) = moment;
-                let (webhooks, conversions) = (hooks.consultation(), hooks.conversions());
+                let webhooks = hooks.consultation();
+                let conversions = hooks.conversions();
                 let ctx = Context { view: &view, now, seed, services, dry_run, by, user, webhooks, conversions };
                 if thread.is_some() { run_blocking(&mut plan, &ctx) } else { plan(&ctx) }
             };
@@ -185,7 +192,8 @@ impl Store {
 
     /// Lets the next plan read the current objects.
     fn unpin(&self, pinned: &mut Pinned, hooks: &mut impl WriteHooks) {
-        let (pinned, state) = (pinned.take(), self.replica.state());
+        let pinned = pinned.take();
+        let state = self.replica.state();
         let revision = |object: Option<&Arc<Object>>| object.map(|object| object.revision);
         if pinned.iter().any(|(key, seen)| revision(state.get(key)) != revision(seen.as_ref())) {
             hooks.forget();

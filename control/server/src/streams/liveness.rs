@@ -144,16 +144,19 @@ mod tests {
     /// Like [`watch`], but includes repeated reports. An `r` in `b` also restarts the controllers before that turn. An `s`
     /// in `a` means no link, and a Node that says that its agent has stopped.
     fn reports(a: &str, b: &str, has_local: bool) -> Vec<(usize, String, Time)> {
-        let (mut pulse, mut found) = (Liveness::default(), Vec::new());
+        let mut pulse = Liveness::default();
+        let mut found = Vec::new();
         let mut signs: BTreeMap<String, LinkActivity> = BTreeMap::new();
         for (at, (a, b)) in a.chars().zip(b.chars()).enumerate() {
             for (node, heard) in [("a", a), ("b", b), ("local", if has_local { '1' } else { '-' })] {
-                let (packets, is_local) = (at as u64, node == "local");
+                let packets = at as u64;
+                let is_local = node == "local";
                 match heard {
                     '-' | 's' => drop(signs.remove(node)),
                     '.' => {}
                     link => {
-                        let (link, is_quiet) = (u64::from(link), link == 'q');
+                        let is_quiet = link == 'q';
+                        let link = u64::from(link);
                         signs.insert(node.to_owned(), LinkActivity { link, packets, is_local, is_quiet });
                     }
                 }

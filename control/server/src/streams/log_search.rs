@@ -107,7 +107,8 @@ pub(crate) async fn search(
     // The user's place is kept, so that permissions in several namespaces give no more places.
     let namespace = (caller != account(&user.name)).then(|| take(&caller)).transpose()?;
     let shares = (own, namespace);
-    let (mut newest, mut warnings) = (Newest::new(query.limit), Vec::new());
+    let mut newest = Newest::new(query.limit);
+    let mut warnings = Vec::new();
     let search = NodeSearch { query, scopes: access.scopes(), caller };
     let request = Bytes::from(serde_json::to_vec(&search).expect("it is serializable"));
     let is_searched =
@@ -222,7 +223,8 @@ fn access(user: &User, query: &Query, view: &dyn View) -> Result<Access, ApiErro
         None => view.list("namespaces"),
     };
     let scopes = namespaces.iter().filter_map(|namespace| {
-        let (name, uid) = (&*namespace.key.name, namespace.index.uid.clone());
+        let name = &*namespace.key.name;
+        let uid = namespace.index.uid.clone();
         let pod = match authorize(name, None) {
             Ok(()) => None,
             Err(_) => Some(pod.filter(|pod| authorize(name, Some(pod)).is_ok())?.clone()),
@@ -298,11 +300,13 @@ mod tests {
     fn an_invalid_page_changes_nothing_and_warnings_are_short() {
         let time = "2026-01-02T15:04:05.000000000Z";
         let page = |namespace: &str| {
-            let (id, time) = (format!("{time}/{namespace}"), time.to_owned());
+            let id = format!("{time}/{namespace}");
+            let time = time.to_owned();
             let line = Line { id, time, namespace: namespace.into(), node: "other".into(), ..Line::default() };
             NodePage { lines: vec![line], ..NodePage::default() }
         };
-        let (mut newest, query) = (Newest::new(9), Query { limit: 9, ..Query::default() });
+        let mut newest = Newest::new(9);
+        let query = Query { limit: 9, ..Query::default() };
         let mut add = |page| {
             let fault =
                 merge(&mut newest, "n", page, &query, &within(&["shop", "far"]), |line| line.namespace != "far")
@@ -332,7 +336,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_place_is_held_until_the_last_piece_is_sent() {
-        let (pool, page) = (Shares::new(4), "abc".repeat(PIECE_BYTES - 1));
+        let pool = Shares::new(4);
+        let page = "abc".repeat(PIECE_BYTES - 1);
         let mut body = holding(pool.take("a").unwrap(), response::full(page.clone()));
         let mut pieces = Vec::new();
         while let Some(frame) = body.frame().now_or_never().unwrap() {

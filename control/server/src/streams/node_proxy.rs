@@ -22,7 +22,8 @@ pub(crate) async fn get(call: &Call<'_, Streams>, query: Option<&str>) -> Result
     // The node's metrics have several formats.
     let accepted = call.headers.get_all(ACCEPT).iter().map(|value| (ACCEPT, value.clone())).collect();
     let said = get_with_headers(call.state, node, &path, accepted).await?;
-    let (status, content_type) = (said.status().as_u16(), said.headers().get(CONTENT_TYPE).cloned());
+    let status = said.status().as_u16();
+    let content_type = said.headers().get(CONTENT_TYPE).cloned();
     let pieces = body_chunks(said, call.state.store.stop.clone());
     let mut passed = response::new(status, "text/plain; charset=utf-8", response::streamed(pieces));
     if let Some(content_type) = content_type {

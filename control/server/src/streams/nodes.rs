@@ -183,7 +183,10 @@ impl Nodes {
                 continue;
             };
             next_id += 1;
-            let (id, nodes, parts, stop) = (next_id, self.clone(), parts.clone(), stop.clone());
+            let id = next_id;
+            let nodes = self.clone();
+            let parts = parts.clone();
+            let stop = stop.clone();
             tasks.spawn("node connection", async move {
                 stop.or(nodes.serve(&node, id, &connection, parts)).await;
                 connection.close();
@@ -263,7 +266,8 @@ impl Nodes {
         let connections = self.lock().own.all();
         let ping = |(node, link, own): (String, u64, Arc<Link>)| {
             let connection = &own.connection;
-            let (packets, is_quiet) = (connection.received(), connection.heartbeats().borrow().is_some());
+            let packets = connection.received();
+            let is_quiet = connection.heartbeats().borrow().is_some();
             if !is_quiet {
                 connection.ping();
             }

@@ -124,7 +124,8 @@ async fn pod(call: &Call<'_, Streams>) -> Result<Destination, ApiError> {
 }
 
 async fn service(call: &Call<'_, Streams>) -> Result<Destination, ApiError> {
-    let (asked, namespace) = (&call.target.name, &call.target.namespace);
+    let asked = &call.target.name;
+    let namespace = &call.target.namespace;
     let (is_tls, name, port) =
         parse(asked).ok_or_else(|| ApiError::bad_request(format!("invalid service request \"{asked}\"")))?;
     let service = get_object(call.state, call.kind, Name { namespace, name }).await?;
@@ -222,7 +223,8 @@ async fn respond(
     prefix: &str,
     host: &str,
 ) -> Result<ApiResponse, ApiError> {
-    let (status, mut headers) = (answer.status(), answer.headers().clone());
+    let status = answer.status();
+    let mut headers = answer.headers().clone();
     strip_headers(&mut headers);
     let text = |name: HeaderName| answer.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
     let is_page = text(CONTENT_TYPE).split(';').next().is_some_and(|media| media.trim() == "text/html");

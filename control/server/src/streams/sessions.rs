@@ -469,7 +469,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_session_in_messages_ends_in_order() {
-        let ((client, server), (to_node, at_node)) = (duplex(4096), duplex(4096));
+        let (client, server) = duplex(4096);
+        let (to_node, at_node) = duplex(4096);
         let wanted = [Channel::Stdin, Channel::Stdout, Channel::Stderr];
         let session = tokio::spawn(async move { messages(server, to_node, BEST, &wanted).await });
         let node = tokio::spawn(node(at_node));
@@ -503,7 +504,8 @@ mod tests {
             (Encoding::Base64, STATUS, &[(1, b""), (1, b"HI")]),
             (Encoding::Binary, failed, &[(1, b""), (1, b"HI"), (3, b"exit code 3")]),
         ] {
-            let ((client, server), (to_node, mut at_node)) = (duplex(4096), duplex(4096));
+            let (client, server) = duplex(4096);
+            let (to_node, mut at_node) = duplex(4096);
             let dialect = Dialect { encoding, has_status: false };
             let session = tokio::spawn(async move { messages(server, to_node, dialect, &[Channel::Stdout]).await });
             let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
@@ -527,7 +529,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_session_in_streams_waits_for_all_of_them_and_ends_in_order() {
-        let ((client, server), (to_node, at_node)) = (duplex(4096), duplex(4096));
+        let (client, server) = duplex(4096);
+        let (to_node, at_node) = duplex(4096);
         let wanted = expected(vec![Channel::Stdin, Channel::Stdout, Channel::Stderr], false);
         let session = tokio::spawn(async move { streams(server, to_node, wanted).await });
         let node = tokio::spawn(node(at_node));
@@ -538,7 +541,8 @@ mod tests {
             writer.io.write_all(&open).await.unwrap();
         }
         writer.put(&SentFrame::Data { id: 3, bytes: Bytes::from_static(b"hello"), fin: true }).await.unwrap();
-        let (mut heard, mut ended) = (BTreeMap::<u32, Vec<u8>>::new(), Vec::new());
+        let mut heard = BTreeMap::<u32, Vec<u8>>::new();
+        let mut ended = Vec::new();
         let mut headers = HeaderCodec::new().unwrap();
         while let Some(frame) = spdy::read_frame(&mut reader, &mut headers).await.unwrap() {
             if let ReceivedFrame::Data { id, bytes, fin } = frame {
@@ -557,7 +561,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_client_may_get_ready_before_it_hears_anything() {
         for speaks in [false, true] {
-            let ((client, server), (to_node, at_node)) = (duplex(4096), duplex(4096));
+            let (client, server) = duplex(4096);
+            let (to_node, at_node) = duplex(4096);
             deaf_node(at_node).await;
             let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
             let begun = tokio::time::Instant::now();
@@ -584,7 +589,8 @@ mod tests {
 
     #[tokio::test]
     async fn input_that_nobody_reads_does_not_cut_off_messages() {
-        let ((client, server), (to_node, at_node)) = (duplex(4096), duplex(4096));
+        let (client, server) = duplex(4096);
+        let (to_node, at_node) = duplex(4096);
         let session =
             tokio::spawn(async move { messages(server, to_node, BEST, &[Channel::Stdin, Channel::Stdout]).await });
         deaf_node(at_node).await;
@@ -603,7 +609,8 @@ mod tests {
 
     #[tokio::test]
     async fn input_that_nobody_reads_does_not_cut_off_streams() {
-        let ((client, server), (to_node, at_node)) = (duplex(4096), duplex(4096));
+        let (client, server) = duplex(4096);
+        let (to_node, at_node) = duplex(4096);
         let wanted = expected(vec![Channel::Stdin, Channel::Stdout], false);
         let session = tokio::spawn(async move { streams(server, to_node, wanted).await });
         deaf_node(at_node).await;
@@ -616,7 +623,8 @@ mod tests {
         for _ in 0..UNREAD_TIMES {
             writer.put(&SentFrame::Data { id: 3, bytes: Bytes::from_static(&UNREAD), fin: false }).await.unwrap();
         }
-        let (mut heard, mut headers) = (BTreeMap::<u32, Vec<u8>>::new(), HeaderCodec::new().unwrap());
+        let mut heard = BTreeMap::<u32, Vec<u8>>::new();
+        let mut headers = HeaderCodec::new().unwrap();
         while let Some(frame) = spdy::read_frame(&mut reader, &mut headers).await.unwrap() {
             if let ReceivedFrame::Data { id, bytes, .. } = frame {
                 heard.entry(id).or_default().extend(&bytes);
@@ -629,7 +637,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_client_that_goes_takes_its_session_along() {
-        let ((client, server), (to_node, mut at_node)) = (duplex(4096), duplex(4096));
+        let (client, server) = duplex(4096);
+        let (to_node, mut at_node) = duplex(4096);
         let session = tokio::spawn(async move { messages(server, to_node, BEST, &[Channel::Stdout]).await });
         drop(client);
         assert!(session.await.unwrap().is_err(), "it broke off");
@@ -651,7 +660,8 @@ mod tests {
     async fn all_input_arrives_if_the_client_disconnects_at_once() {
         let wanted = [Channel::Stdin, Channel::Stdout];
         for ending in ["close and wait", "close", "drop", "drop SPDY"] {
-            let ((mut client, server), (to_node, at_node)) = (duplex(1 << 20), duplex(4096));
+            let (mut client, server) = duplex(1 << 20);
+            let (to_node, at_node) = duplex(4096);
             let node = tokio::spawn(verbose_node(at_node));
             if ending == "drop SPDY" {
                 let session = tokio::spawn(streams(server, to_node, wanted.to_vec()));
@@ -693,9 +703,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_command_that_does_not_finish_holds_neither_its_client_nor_the_session() {
-        let ((client, server), (to_node, _at_node)) = (duplex(4096), duplex(4096));
+        let (client, server) = duplex(4096);
+        let (to_node, _at_node) = duplex(4096);
         let session = tokio::spawn(async move { messages(server, to_node, BEST, &[Channel::Stdin]).await });
-        let (mut client, began) = (WebSocketStream::from_raw_socket(client, Role::Client, None).await, Instant::now());
+        let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
+        let began = Instant::now();
         client.close(None).await.unwrap();
         assert_eq!(client.map(Result::unwrap).collect::<Vec<_>>().await.pop(), Some(Message::Close(None)));
         assert_eq!(began.elapsed(), CLOSE_DELAY_MAX);
@@ -705,7 +717,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn an_invalid_frame_fails_the_session() {
-        let ((mut client, server), (to_node, _at_node)) = (duplex(1 << 16), duplex(1 << 16));
+        let (mut client, server) = duplex(1 << 16);
+        let (to_node, _at_node) = duplex(1 << 16);
         // An empty masked frame with a reserved opcode.
         client.write_all(&[0x83, 0x80, 0, 0, 0, 0]).await.unwrap();
         let error = messages(server, to_node, BEST, &[Channel::Stdin]).await.unwrap_err();
@@ -715,7 +728,8 @@ mod tests {
     #[tokio::test]
     async fn a_large_message_arrives_and_an_oversized_one_fails_the_session() {
         for (bytes, fits) in [(1 << 20, true), (websocket::INPUT_BYTES_MAX, false)] {
-            let ((client, server), (to_node, at_node)) = (duplex(1 << 16), duplex(1 << 16));
+            let (client, server) = duplex(1 << 16);
+            let (to_node, at_node) = duplex(1 << 16);
             let node = tokio::spawn(verbose_node(at_node));
             let session = tokio::spawn(async move { messages(server, to_node, BEST, &[Channel::Stdin]).await });
             let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;

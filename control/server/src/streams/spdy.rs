@@ -566,7 +566,8 @@ mod tests {
     #[test]
     fn the_dictionary_is_the_protocols() {
         let dictionary = dictionary();
-        let (mut a, mut b) = (1u32, 0u32);
+        let mut a = 1u32;
+        let mut b = 0u32;
         for byte in &dictionary {
             a = (a + u32::from(*byte)) % 65521;
             b = (b + a) % 65521;
@@ -576,9 +577,11 @@ mod tests {
 
     #[test]
     fn headers_survive_packing_one_block_after_the_other() {
-        let (mut one, mut other) = (HeaderCodec::new().unwrap(), HeaderCodec::new().unwrap());
+        let mut one = HeaderCodec::new().unwrap();
+        let mut other = HeaderCodec::new().unwrap();
         for round in 0..50 {
-            let (port, long) = (round.to_string(), "x".repeat(round * 100));
+            let port = round.to_string();
+            let long = "x".repeat(round * 100);
             let pairs = [("streamtype", "data"), ("port", port.as_str()), ("long", long.as_str())];
             let block = one.write(&pairs).unwrap();
             let want: Vec<(String, String)> = pairs.map(|(k, v)| (k.to_owned(), v.to_owned())).to_vec();
@@ -621,7 +624,8 @@ mod tests {
 
         /// All that comes on `ids` until each has ended.
         async fn collect(&mut self, ids: [u32; 2]) -> [String; 2] {
-            let (mut texts, mut ended) = ([String::new(), String::new()], [false; 2]);
+            let mut texts = [String::new(), String::new()];
+            let mut ended = [false; 2];
             while ended != [true, true] {
                 let frame = read_frame(&mut self.io, &mut self.headers).await.unwrap().unwrap();
                 let ReceivedFrame::Data { id, bytes, fin } = frame else { continue };

@@ -307,12 +307,14 @@ mod tests {
     #[tokio::test]
     async fn a_port_gets_all_data_of_a_client_that_closes_at_once() {
         for is_tunnel in [false, true] {
-            let ((client, server), (pod, mut at_pod)) = (tokio::io::duplex(4096), tokio::io::duplex(1));
+            let (client, server) = tokio::io::duplex(4096);
+            let (pod, mut at_pod) = tokio::io::duplex(1);
             let pod = std::sync::Mutex::new(Some(pod));
             let dial = move |_| std::future::ready(Ok(pod.lock().unwrap().take().unwrap()));
             let mut client = WebSocketStream::from_raw_socket(client, Role::Client, None).await;
             let session = if is_tunnel {
-                let (mut frames, mut headers) = (BytesMut::new(), spdy::HeaderCodec::new().unwrap());
+                let mut frames = BytesMut::new();
+                let mut headers = spdy::HeaderCodec::new().unwrap();
                 for (id, ty) in [(1, "error"), (3, "data")] {
                     frames.extend(spdy::open_frame(id, &[("streamtype", ty), ("port", "80")], &mut headers).unwrap());
                 }

@@ -177,7 +177,8 @@ impl Driver {
         let ready: Vec<Ready> = entries.map(|entry| self.make_ready(entry)).collect();
         let mut changes: Vec<Arc<Change>> = Vec::new();
         let mut answers = Answers::default();
-        let (mut carried, mut unreadable) = (false, None);
+        let mut carried = false;
+        let mut unreadable = None;
         let shared = self.shared.clone();
         let mut state = shared.state.write();
         let mut applied_state = shared.applied_state().clone();
@@ -196,7 +197,9 @@ impl Driver {
             apply_one(&mut state, position.index, what, &mut changes, &mut answers);
         }
         *shared.applied_state() = applied_state.clone();
-        let (revision, hash, is_time) = (state.revision(), state.hash(), state.take_history_third());
+        let revision = state.revision();
+        let hash = state.hash();
+        let is_time = state.take_history_third();
         drop(state);
         let AppliedState { applied, members } = applied_state;
         if carried {
@@ -432,7 +435,8 @@ fn apply_one(state: &mut State, index: u64, what: What, changes: &mut Vec<Arc<Ch
 impl Installing {
     fn checkpoint(&self) -> Checkpoint {
         let Install { position, members, .. } = &self.install;
-        let (revision, hash) = (self.state.revision().0, self.state.hash());
+        let revision = self.state.revision().0;
+        let hash = self.state.hash();
         Checkpoint { applied: *position, revision, hash, members: members.clone() }
     }
 }

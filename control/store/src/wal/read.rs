@@ -283,7 +283,8 @@ impl Reader {
         self.truncate(entry.index);
         if entry.index > self.after {
             // Copies, for slices would keep the whole segment in memory.
-            let (tag, data) = (Bytes::copy_from_slice(&entry.tag), Bytes::copy_from_slice(&entry.data));
+            let tag = Bytes::copy_from_slice(&entry.tag);
+            let data = Bytes::copy_from_slice(&entry.data);
             self.contents.entries.push(Entry { tag, data, ..entry });
         }
         Ok(())

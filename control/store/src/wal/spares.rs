@@ -174,7 +174,9 @@ impl Spares {
     }
 
     fn begin(&mut self, needed: bool) {
-        let (dir, bytes, pace) = (self.dir.clone(), self.segment_bytes, self.pace.clone());
+        let dir = self.dir.clone();
+        let bytes = self.segment_bytes;
+        let pace = self.pace.clone();
         pace.hurry.store(false, Ordering::Relaxed);
         if let Some(Closed { path, bytes: size, .. }) = self.retired.front() {
             let old = path.clone();

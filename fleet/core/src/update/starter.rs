@@ -172,7 +172,8 @@ impl Starter {
     }
 
     fn probe(&mut self, now: Time, out: &mut Vec<Out>) {
-        let (fallbacks, search) = (self.fallbacks(), &mut self.search);
+        let fallbacks = self.fallbacks();
+        let search = &mut self.search;
         if search.trying.is_some() {
             (search.failures, search.successes) = (search.failures.saturating_add(1), 0);
         }

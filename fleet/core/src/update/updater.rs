@@ -196,7 +196,8 @@ impl Updater {
 
     /// Returns whether the running version has been allowed newer formats than the starter has stored.
     fn must_finalize(&self) -> bool {
-        let (request, record) = (self.asked.as_ref().and_then(|asked| asked.request.as_ref()), &self.status.record);
+        let request = self.asked.as_ref().and_then(|asked| asked.request.as_ref());
+        let record = &self.status.record;
         let is_final = |binary: &&Binary| request.is_some_and(|it| it.is_final && it.version == binary.version);
         record.current.as_ref().filter(is_final).is_some_and(|binary| binary.data_level > record.data_level)
     }
@@ -328,7 +329,8 @@ impl Updater {
             *healthy_since = None;
             // Pods may need a control node to start, so a short contact proves nothing against the version.
             let reason = if linked_ms >= trial.limit_ms / 2 { Reason::PodsNotReady } else { Reason::NoContact };
-            let (count, all) = (1 + missing.count(), pods.len());
+            let count = 1 + missing.count();
+            let all = pods.len();
             let message = format!("{count} of {all} Pods did not become ready again, such as `{}`", first.name);
             out.push(Out::Send(Message::Waiting(Problem { reason, message })));
         } else if now.ms_since(*healthy_since.get_or_insert(now)) >= (trial.limit_ms / 10).min(HEALTHY_MAX_MS)

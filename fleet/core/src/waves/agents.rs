@@ -193,7 +193,8 @@ fn progress(agent: &Agent<'_>, wanted: &Version, stored: &Record) -> Progress {
     let Some(report) = agent.report else {
         return Progress::Skipped("its agent is too old to update itself".to_owned());
     };
-    let (version, attempt) = (target(report, wanted, stored), stored.attempt);
+    let version = target(report, wanted, stored);
+    let attempt = stored.attempt;
     let failure = report.failure.as_ref().filter(|failure| failure.version == *version);
     // A device that gives up a committed version names the attempt in which it got it.
     let has_relapsed = failure.is_some_and(|it| matches!(it.reason, Reason::CrashLoop | Reason::LostContact))

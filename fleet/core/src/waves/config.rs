@@ -150,7 +150,8 @@ pub fn template_of(revision: &str) -> &str {
 impl Ledger {
     /// Returns the next ledger, which the caller stores before any Pod follows it.
     pub fn plan(&self, now: Time, input: &Input<'_>) -> Next {
-        let (mut next, record) = (self.clone(), &input.status.record);
+        let mut next = self.clone();
+        let record = &input.status.record;
         next.revisions.retain(|name, _| *name == self.wanted || input.kept.contains(name.as_str()));
         input.in_use.iter().copied().chain([self.wanted.as_str()]).for_each(|name| next.bind(name, input));
         let pending_edits = input.status.pending_edits.clone();
@@ -239,7 +240,8 @@ impl Ledger {
             let names = record.completed.iter().filter(|name| template_of(name) == template);
             names.filter_map(|name| self.revisions.get(name).cloned()).collect::<Vec<Arc<Pins>>>()
         };
-        let (earlier, later) = (completed(input.template), completed(template_of(&self.wanted)));
+        let earlier = completed(input.template);
+        let later = completed(template_of(&self.wanted));
         if let Some(earlier) = earlier.last() {
             let mut pins = Pins::clone(earlier);
             for (object, version) in &mut pins {

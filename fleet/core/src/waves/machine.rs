@@ -266,7 +266,8 @@ impl Round<'_> {
 
     /// Until the revision is stable, a failure counts even if its node recovers, goes offline or is deleted.
     fn record_failures(&mut self) {
-        let (is_stopped, is_stable) = (self.is_halted() || self.rollout.controls.paused, self.record.is_stable());
+        let is_stopped = self.is_halted() || self.rollout.controls.paused;
+        let is_stable = self.record.is_stable();
         let started = std::mem::take(&mut self.record.started);
         let health: BTreeMap<&str, bool> = self.nodes.iter().map(|it| (it.member.name, self.is_healthy(it))).collect();
         let is_unhealthy = |name: &str| health.get(name) == Some(&false);
@@ -278,7 +279,8 @@ impl Round<'_> {
         });
         for node in self.nodes {
             let Member { name, progress, .. } = node.member;
-            let (known, ailment) = (started.get(*name).copied(), self.ailment(node));
+            let known = started.get(*name).copied();
+            let ailment = self.ailment(node);
             let may_start = known.is_some() && node.is_open && self.exceeded(node, &[].into()).is_none();
             let step = match (progress, ailment) {
                 (Progress::Failed(cause), _) => {
@@ -309,7 +311,8 @@ impl Round<'_> {
     /// Notes which nodes are no worse with the revision. A node that has stopped can no longer show that.
     fn record_health(&mut self) {
         for node in self.nodes.iter().filter(|node| node.wave.is_some()) {
-            let (name, is_healthy) = (node.member.name, self.is_healthy(node));
+            let name = node.member.name;
+            let is_healthy = self.is_healthy(node);
             let Record { watched, passed, .. } = &mut self.record;
             let since = watched.get(name).copied();
             let next = match node.member.progress {
@@ -338,7 +341,8 @@ impl Round<'_> {
     }
 
     fn orders(&self, stored: &Record) -> Vec<Order> {
-        let (is_halted, is_stopped) = (self.is_halted(), self.rollout.controls.paused || self.is_silenced());
+        let is_halted = self.is_halted();
+        let is_stopped = self.rollout.controls.paused || self.is_silenced();
         // Offline nodes have their own count, so that they neither hold up their Site nor all go down when they return.
         let mut returning: BTreeMap<(Option<&str>, bool), usize> = BTreeMap::new();
         let has_begun = |node: &&Node<'_>| matches!(node.member.progress, Progress::Preparing | Progress::Starting);

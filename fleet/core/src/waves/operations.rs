@@ -62,7 +62,8 @@ pub fn operate_on(
     let is_daemon_set = meta::at(object, "spec.template").is_some();
     let missing = if is_daemon_set { OperationError::NoWaves } else { OperationError::Outdated };
     let status = Status::of(object).ok_or(missing)?;
-    let (phase, record) = (status.phase, &status.record);
+    let phase = status.phase;
+    let record = &status.record;
     let is_current = meta::int(object, "status.observedGeneration").unwrap_or(0) >= meta::generation(object);
     let mut changed = object.clone();
     let mut changes = status.changes.clone();
@@ -152,7 +153,8 @@ pub fn is_approval_spent(old: &Tree, new: &Tree) -> bool {
 /// Returns an AgentUpdate or a DaemonSet after a restore: paused, and without the evidence of the past. `None` if it has
 /// no rollout that could spread. A restored DaemonSet has its Pods, but agents may have left the restored version.
 pub fn restored(object: &Tree, now: Time) -> Option<Tree> {
-    let (mut changed, status) = (object.clone(), Status::of(object));
+    let mut changed = object.clone();
+    let status = Status::of(object);
     if meta::at(object, "spec.template").is_none() {
         status.inspect(|status| meta::set(&mut changed, "status.record", json!(status.record.restored(now))));
     } else {

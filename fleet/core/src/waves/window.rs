@@ -81,7 +81,9 @@ impl fmt::Display for Window {
         if days.len() < DAYS.len() {
             write!(f, "{} ", days.join(","))?;
         }
-        let (start, end, zone) = (self.start, self.end, self.zone.iana_name().unwrap_or("UTC"));
+        let start = self.start;
+        let end = self.end;
+        let zone = self.zone.iana_name().unwrap_or("UTC");
         write!(f, "{:02}:{:02}-{:02}:{:02} {zone}", start.hour(), start.minute(), end.hour(), end.minute())
     }
 }

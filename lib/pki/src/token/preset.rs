@@ -42,7 +42,8 @@ impl PresetToken {
 
     /// Returns the token that pins the first CA of the bundle, if `proof` vouches for it.
     pub fn pin(&self, bundle_pem: &str, nonce: &str, proof: &[u8]) -> Option<JoinToken> {
-        let (ca_sha256_hex, proof) = (certificate_sha256_hex(bundle_pem).ok()?, URL_SAFE_NO_PAD.decode(proof).ok()?);
+        let ca_sha256_hex = certificate_sha256_hex(bundle_pem).ok()?;
+        let proof = URL_SAFE_NO_PAD.decode(proof).ok()?;
         hmac::verify(&key(&self.proof_key), format!("{ca_sha256_hex} {nonce}").as_bytes(), &proof).ok()?;
         Some(JoinToken { ca_sha256_hex, id: self.id.clone(), secret: self.secret.clone() })
     }

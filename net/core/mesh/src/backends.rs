@@ -350,7 +350,9 @@ impl Backends {
             }
             choose(&resting).map(|at| resting[at])
         };
-        let (mut reachable, mut doubtful, mut unreachable) = (Vec::new(), Vec::new(), Vec::new());
+        let mut reachable = Vec::new();
+        let mut doubtful = Vec::new();
+        let mut unreachable = Vec::new();
         for endpoint in near.into_iter().filter(|endpoint| !call.tried.contains(&endpoint.addr)) {
             match reachability(endpoint.addr) {
                 Reachability::Reachable => reachable.push(endpoint),

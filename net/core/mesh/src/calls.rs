@@ -82,7 +82,8 @@ mod tests {
     #[test]
     fn requests_are_counted_while_they_last() {
         let calls = Calls::default();
-        let (first, second) = (calls.enter(2), calls.enter(2));
+        let first = calls.enter(2);
+        let second = calls.enter(2);
         assert!(first.is_some() && calls.enter(2).is_none());
         drop(second);
         assert!(calls.enter(2).is_some());

@@ -72,7 +72,9 @@ pub struct Flows {
 impl Flows {
     /// None yet, and never more than `max`.
     pub fn new(max: usize) -> Self {
-        let (callers, answers, ages) = (BTreeMap::new(), BTreeMap::new(), BTreeSet::new());
+        let callers = BTreeMap::new();
+        let answers = BTreeMap::new();
+        let ages = BTreeSet::new();
         Self { max, callers, answers, ages, held: BTreeMap::new(), held_total: 0, next_mask: *MASKS.start() }
     }
 
@@ -214,7 +216,8 @@ mod tests {
 
     #[test]
     fn an_answer_finds_its_client_and_clients_are_told_apart() {
-        let (mut flows, load) = (Flows::new(8), Load::default());
+        let mut flows = Flows::new(8);
+        let load = Load::default();
         let seen: Vec<_> = [(caller(1), true), (caller(2), false), (caller(3), false)]
             .map(|(caller, own)| flows.open(at(0), caller, ("a", &pick(&load)), mask(own)).unwrap().seen_as)
             .into();
@@ -235,7 +238,8 @@ mod tests {
 
     #[test]
     fn silent_flows_end_and_answered_ones_may_be_silent_for_longer() {
-        let (mut flows, load) = (Flows::new(8), Load::default());
+        let mut flows = Flows::new(8);
+        let load = Load::default();
         let mut open = |caller| flows.open(at(0), caller, ("a", &pick(&load)), mask(true)).unwrap();
         for number in 1..=3 {
             open(caller(number));
@@ -257,7 +261,8 @@ mod tests {
 
     #[test]
     fn one_namespace_cannot_turn_away_the_clients_of_another() {
-        let (mut flows, load) = (Flows::new(8), Load::default());
+        let mut flows = Flows::new(8);
+        let load = Load::default();
         let mut talk = |namespace, number| {
             flows.open(at(0), caller(number), (namespace, &pick(&load)), mask(true))?;
             flows.answered(at(0), addr(ENDPOINT), caller(number).addr)
@@ -274,7 +279,8 @@ mod tests {
 
     #[test]
     fn a_full_table_lets_the_unanswered_go_and_keeps_the_answered() {
-        let (mut flows, load) = (Flows::new(2), Load::default());
+        let mut flows = Flows::new(2);
+        let load = Load::default();
         for (number, now) in [(1, 0), (2, 1)] {
             flows.open(at(now), caller(number), ("a", &pick(&load)), mask(true)).unwrap();
         }

@@ -252,7 +252,8 @@ mod tests {
             let begin = Time::from_secs(1);
             let mut finder = PathFinder::new(begin);
             for (ms, input, expected) in begun.iter().cloned().chain(steps) {
-                let (now, mut out) = (begin + ms, Vec::new());
+                let now = begin + ms;
+                let mut out = Vec::new();
                 let said = format!("{what}: {input:?} at {ms} ms");
                 match input {
                     Some(input) => finder.handle(now, input, &mut out),
@@ -270,7 +271,8 @@ mod tests {
         let begin = Time::from_secs(1);
         // The second node always begins later, and is woken by the first before its own time has come.
         let mut finders = [PathFinder::new(begin), PathFinder::new(begin + 10)];
-        let (mut arrivals, mut shared) = ([None; 2], [0; 2]);
+        let mut arrivals = [None; 2];
+        let mut shared = [0; 2];
         for now in (0..60_000).step_by(10).map(|ms| begin + ms) {
             for (node, finder) in finders.iter_mut().enumerate() {
                 let mut out = Vec::new();
@@ -291,7 +293,8 @@ mod tests {
     #[test]
     fn a_search_that_finds_nothing_rests_and_begins_again() {
         let begin = Time::from_secs(1);
-        let (mut finder, mut out) = (PathFinder::new(begin), Vec::new());
+        let mut finder = PathFinder::new(begin);
+        let mut out = Vec::new();
         finder.handle(begin, Candidates((0..20).map(at).collect()), &mut out);
         assert_eq!(out.len(), CANDIDATES_MAX, "no more than these are probed");
         out.clear();

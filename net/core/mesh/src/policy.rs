@@ -93,7 +93,8 @@ impl PolicySpec {
         let spec = tree.get("spec").unwrap_or(&Value::Null);
         let pods = Selector::of(spec.get("podSelector")).ok_or_else(|| object.fault("spec.podSelector"))?;
         let rules = |field, peers| array(spec, field).map(|rule| Arc::new(Rule::of(rule, peers))).collect::<Vec<_>>();
-        let (ingress, egress) = (rules("ingress", "from"), rules("egress", "to"));
+        let ingress = rules("ingress", "from");
+        let egress = rules("egress", "to");
         let types: Vec<&str> = texts(spec, "policyTypes").collect();
         let names = tree.pointer("/metadata/annotations").map_or("", |all| text(all, EGRESS_NAMES)).split(',');
         let names = names.map(|name| name.trim().trim_end_matches('.').to_ascii_lowercase());

@@ -124,7 +124,8 @@ mod tests {
             (&[(974, again)], &[Some(25)]),
             (&[(975, again)], &[None]),
         ] {
-            let (mut attempts, mut budget) = (Attempts::begin(Time::from_ms(0)), RetryBudget::default());
+            let mut attempts = Attempts::begin(Time::from_ms(0));
+            let mut budget = RetryBudget::default();
             let next =
                 outcomes.iter().map(|(at, outcome)| attempts.next(&rule, *outcome, &mut budget, Time::from_ms(*at)));
             assert_eq!(next.collect::<Vec<_>>(), expected, "{outcomes:?}");

@@ -575,7 +575,8 @@ impl Tables {
     }
 
     fn put_node(&mut self, node: NodeSpec) {
-        let (is_here, moves) = (node.name == self.config.node, self.zone() != node.zone.as_deref());
+        let is_here = node.name == self.config.node;
+        let moves = self.zone() != node.zone.as_deref();
         self.insert_node(node);
         if is_here && moves {
             let services: Vec<ServiceId> = self.services.keys().cloned().collect();

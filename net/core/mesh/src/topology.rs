@@ -70,7 +70,8 @@ mod tests {
     /// `ready n1`, `ending n2 node=n1 zone=a`: what an endpoint is, where it runs, and its hints.
     fn endpoint(text: &str) -> SliceEndpoint {
         let mut words = text.split(' ');
-        let (state, node) = (words.next().unwrap(), words.next().unwrap());
+        let state = words.next().unwrap();
+        let node = words.next().unwrap();
         let hints = |key: &str| {
             let all = text.split(' ').filter_map(|word| word.strip_prefix(key)?.strip_prefix('='));
             all.map(str::to_owned).collect::<Vec<_>>()

@@ -89,14 +89,16 @@ impl Builder {
         let mut clashes = BTreeSet::new();
         let mut winners: BTreeMap<(Place, Claim), ObjectName> = BTreeMap::new();
         for (port, mut draft) in drafts {
-            let (claim, origin) = (Claim::of(&draft), draft.rule.origin.clone());
+            let claim = Claim::of(&draft);
+            let origin = draft.rule.origin.clone();
             // Routes of different listeners do not hide each other. Of equal ones, the lookup takes the oldest.
             if draft.rule.conditions.is_empty() && draft.gateway.is_none() {
                 let key = (port.clone(), claim.clone());
                 if let Some(winner) = winners.get(&key) {
                     // Within one object, or for a default, the first is meant.
                     if origin != *winner && !draft.is_default {
-                        let (winner, Claim { host, path }) = (winner.clone(), claim);
+                        let winner = winner.clone();
+                        let Claim { host, path } = claim;
                         clashes.insert(Clash { loser: origin, winner, host, path: path.1 });
                     }
                     continue;

@@ -75,8 +75,8 @@ mod tests {
     #[test]
     fn a_directory_agrees_with_a_pass_over_all_objects() {
         let hosts = ["", "c", "*.c", "b.c", "ab.c", "*.b.c", "*.ab.c", "a.b.c", "x.a.b.c"];
-        let (set, name) =
-            (|host: &str| HostSet::from_iter([Host::parse(host)]), |host: &str| ObjectName::new("n", host));
+        let set = |host: &str| HostSet::from_iter([Host::parse(host)]);
+        let name = |host: &str| ObjectName::new("n", host);
         let mut directory = Directory::default();
         for host in hosts {
             directory.put(name(host), set("old.c"), Cost { patterns: 7, bytes: usize::MAX });

@@ -143,7 +143,8 @@ impl<'a> HostWide<'a> {
 
     /// Adds a route of an Ingress for its host and the host's aliases.
     pub(crate) fn add(&self, builder: &mut Builder, ingress: &Ingress, draft: &Draft) {
-        let (namespace, mut own) = (&*ingress.name.namespace, Cow::Borrowed(draft));
+        let namespace = &*ingress.name.namespace;
+        let mut own = Cow::Borrowed(draft);
         let is_secured = [None, Some(namespace)].iter().any(|scope| self.secured.contains(&(*scope, &draft.host)));
         // The solver of cert-manager is an Ingress without TLS, and is needed before there is a certificate.
         let redirects = ingress.host_settings.redirects_to_https && !draft.rule.path.text().starts_with(CHALLENGES);

@@ -140,7 +140,8 @@ impl Ingress {
         let class = field.or_else(|| meta::annotation(tree, OLD_CLASS)).map(str::to_owned);
         let mut problems = Vec::new();
         let mut annotations = Annotations::read(tree, &mut problems);
-        let (rules, tls) = (meta::list(tree, "spec.rules"), meta::list(tree, "spec.tls"));
+        let rules = meta::list(tree, "spec.rules");
+        let tls = meta::list(tree, "spec.tls");
         let rule_hosts = || rules.iter().map(|rule| Host::parse(meta::text(rule, "host")));
         let tls_hosts: HostSet = tls.iter().flat_map(hosts_of).collect();
         let is_all_tls = tls.iter().any(|tls| meta::list(tls, "hosts").is_empty());
@@ -175,7 +176,8 @@ impl Ingress {
             annotations.reduce();
         }
         ingress.host_settings = annotations.host_settings.clone();
-        let (mut patterns, mut seen) = (Patterns::default(), BTreeSet::new());
+        let mut patterns = Patterns::default();
+        let mut seen = BTreeSet::new();
         for (rule, host) in rules.iter().zip(rule_hosts()) {
             let has_tls = is_all_tls || tls_hosts.covers(&host);
             if annotations.canary.is_none() && seen.insert(host.clone()) {
@@ -416,7 +418,8 @@ impl Ingress {
     /// Reports the Ingress that has the host and path of a draft instead.
     fn rival(&self, draft: &Draft, served: &[&Ingress], owners: &Owners) -> Option<Problem> {
         let claim = Claim::of(draft);
-        let (host, path) = (&claim.host, &claim.path.1);
+        let host = &claim.host;
+        let path = &claim.path.1;
         let rivals = served.iter().filter(|other| other.claims.contains(&claim));
         let rivals = rivals.filter(|other| owners.check(host, User::of(&other.name), Usage::Path).is_ok());
         let winner = &rivals.min_by_key(|other| (other.claimant.since(host), &other.name))?.name;

@@ -112,7 +112,8 @@ impl Limiter {
         let share = self.share();
         let rates = self.rates.entry(client.1.namespace.clone()).or_default();
         let known = rates.recent.remove(client).or_else(|| rates.older.remove(client)).unwrap_or_default();
-        let (mut next, mut fits) = (known, true);
+        let mut next = known;
+        let mut fits = true;
         for (drained, (rate, seconds)) in next.iter_mut().zip([(limits.per_second, 1), (limits.per_minute, 60)]) {
             let Some(interval_ns) = (seconds * SECOND_NS).checked_div(rate.into()) else { continue };
             let burst = u64::from(rate) * u64::from(limits.burst_multiplier);
@@ -185,7 +186,8 @@ mod tests {
             (&[("limit-rps", "1"), ("limit-allowlist", "192.0.2.0/24")], [100; 3]),
             (&[("limit-rpm", "4294967295"), ("limit-burst-multiplier", "4294967295")], [100; 3]),
         ] {
-            let (limits, mut limiter) = (limits(annotations), Limiter::default());
+            let limits = limits(annotations);
+            let mut limiter = Limiter::default();
             let admitted = [0, 1, 60].map(Time::from_secs).map(|now| {
                 limiter.sweep(now);
                 let decisions = (0..100).map(|_| limiter.admit(now, (&ingress, &limits), [192, 0, 2, 1].into()));
@@ -199,7 +201,8 @@ mod tests {
 
     #[test]
     fn concurrent_requests_count_by_ingress_and_network() {
-        let (limits, mut limiter) = (limits(&[("limit-connections", "1")]), Limiter::default());
+        let limits = limits(&[("limit-connections", "1")]);
+        let mut limiter = Limiter::default();
         let admit = |limiter: &mut Limiter, name, client: &str| {
             limiter.admit(Time::default(), (&ObjectName::new("a", name), &limits), client.parse().unwrap())
         };
@@ -214,7 +217,8 @@ mod tests {
 
     #[test]
     fn many_clients_take_bounded_memory_and_displace_only_idle_ones_of_their_namespace() {
-        let (limits, mut limiter) = (limits(&[("limit-rpm", "1")]), Limiter::default());
+        let limits = limits(&[("limit-rpm", "1")]);
+        let mut limiter = Limiter::default();
         let mut admit = |namespace: &str, client: u32| {
             limiter.admit(Time::default(), (&ObjectName::new(namespace, "web"), &limits), client.to_be_bytes().into())
         };

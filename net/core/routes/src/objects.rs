@@ -194,7 +194,8 @@ impl Objects {
         let Parts { mut builder, mut built, mut keys } = parts;
         keys.cold_sort_by(|one, other| (one.since, &one.owner.name).cmp(&(other.since, &other.owner.name)));
         for KeyUse { port, host, secret, client_check, owner, .. } in keys {
-            let (one_label, by) = (owner.kind == "Ingress", owner.name.clone());
+            let one_label = owner.kind == "Ingress";
+            let by = owner.name.clone();
             let certificate = HostCertificate { host, one_label, secret: secret.clone(), client_check, by };
             builder.listen(port, true).certificates.push(certificate);
             if let Some(secret) = secret {
@@ -272,7 +273,8 @@ impl Objects {
                 let is_usable =
                     |host: &&Host| ingress.certificate_problem(host, owners).is_none_or(|why| !why.is_refusal);
                 for host in hosts.iter().filter(is_usable) {
-                    let (since, secret) = (ingress.claimant.since(host), Some(certificate.secret.clone()));
+                    let since = ingress.claimant.since(host);
+                    let secret = Some(certificate.secret.clone());
                     keys.push(KeyUse {
                         port: Frontend::tcp(HTTPS),
                         host: host.clone(),
@@ -358,6 +360,7 @@ fn add_over_budget<'a>(
 }
 
 fn owner(ingress: &Ingress) -> Owner {
-    let (name, uid) = (ingress.name.clone(), ingress.uid.clone());
+    let name = ingress.name.clone();
+    let uid = ingress.uid.clone();
     Owner { api_version: "networking.k8s.io/v1", kind: "Ingress", name, uid }
 }

@@ -52,7 +52,8 @@ impl Objects {
     /// Stores an object, and returns its problems. One that is not served has only those of its size.
     pub fn review(&mut self, kind: Kind, tree: &Tree) -> Vec<Problem> {
         self.put(kind, tree);
-        let (name, owners) = (ObjectName::new(meta::namespace(tree), meta::name(tree)), self.owners());
+        let name = ObjectName::new(meta::namespace(tree), meta::name(tree));
+        let owners = self.owners();
         let Some(ingress) = self.ingresses.get(&name).filter(|_| kind == Kind::Ingress) else {
             let conflicts = self.gateways.resolve(&AssumeResolved, &owners).conflicts.into_iter();
             let own = conflicts.filter(|(of, by, _)| (*of, by) == (kind, &name)).map(|(.., problem)| problem);
@@ -86,7 +87,8 @@ impl Objects {
         let kept = kept.filter(|(before, _)| was_served || before.class == summary.class);
         // The newest foreign claim of each key, and the newest at or below each wildcard.
         let claims = self.claims();
-        let (mut at, mut below) = (BTreeMap::new(), BTreeMap::new());
+        let mut at = BTreeMap::new();
+        let mut below = BTreeMap::new();
         let foreign = claims.iter().filter(|claim| *claim.by.namespace != *meta::namespace(new));
         for claim in foreign {
             let raise = |newest: &mut Time| *newest = claim.since.max(*newest);

@@ -245,7 +245,9 @@ impl Draft {
 impl<U> Rule<U> {
     /// A rule without backends.
     pub(crate) fn new(origin: ObjectName, path: Path, policy: Policy, missing: StatusCode) -> Self {
-        let (backends, canaries, mirrors) = (Vec::new(), Vec::new(), Vec::new());
+        let backends = Vec::new();
+        let canaries = Vec::new();
+        let mirrors = Vec::new();
         let conditions = Conditions::default();
         Self { origin, path, conditions, policy, backends, canaries, mirrors, missing, affinity: None }
     }

@@ -64,9 +64,11 @@ impl Spelling {
         let mut spelling = Self { written: Vec::new(), offsets: Vec::new() };
         for (slashes, name) in segments {
             spelling.push(slashes, 1);
-            let (bytes, mut at): (Vec<u8>, _) = (name.iter().map(|unit| unit.0).collect(), 0);
+            let bytes: Vec<u8> = name.iter().map(|unit| unit.0).collect();
+            let mut at: _ = 0;
             for chunk in bytes.utf8_chunks() {
-                let (valid, invalid) = (chunk.valid().len(), chunk.invalid().len());
+                let valid = chunk.valid().len();
+                let invalid = chunk.invalid().len();
                 name[at..at + valid].chunks(1).for_each(|unit| spelling.push(unit, 1));
                 if invalid > 0 {
                     spelling.push(&name[at + valid..][..invalid], char::REPLACEMENT_CHARACTER.len_utf8());
@@ -115,7 +117,8 @@ mod tests {
                 path.push_str(parts[number % parts.len()]);
                 number /= parts.len();
             }
-            let (normal, spelling) = (plain(&path), Spelling::of(&path));
+            let normal = plain(&path);
+            let spelling = Spelling::of(&path);
             assert_eq!(spelling.offsets.len(), normal.len() + 1, "{path}");
             assert_eq!(plain(&spelling.part(0..normal.len())), normal, "{path}");
         }

@@ -114,7 +114,8 @@ struct Entry {
 impl Listener {
     /// The rule for a whole connection to a host, which is passed on as it is.
     pub fn find_stream(&self, host: &str) -> Option<&Arc<Rule>> {
-        let (method, headers) = (Method::GET, HeaderMap::new());
+        let method = Method::GET;
+        let headers = HeaderMap::new();
         let target = Target { host, path: "/", query: None, method: &method, headers: &headers };
         let host = bare(host);
         // On a port that also terminates TLS, passthrough would replace the certificate and all routes of the host.
@@ -136,7 +137,8 @@ impl Listener {
         if self.certificates.iter().all(|one| one.client_check.is_none()) {
             return None;
         }
-        let (owner, entries) = (self.owners.of(name.trim_end_matches('.')), self.tls_entries(name));
+        let owner = self.owners.of(name.trim_end_matches('.'));
+        let entries = self.tls_entries(name);
         let best = entries.first().filter(|best| owner.is_none_or(|owner| owner.permits(User::of(&best.by))))?;
         let mut equals = entries.iter().filter(|one| one.host == best.host && one.by.namespace == best.by.namespace);
         equals.find_map(|one| one.client_check.as_ref())
@@ -181,7 +183,8 @@ impl Listener {
     /// The rule that applies to a request: that of the closest host, there that of the closest path, there the one with the most
     /// conditions, and of equal ones the oldest.
     pub fn find(&self, target: &Target<'_>) -> Option<&Arc<Rule>> {
-        let (host, path) = (bare(target.host), plain(target.path));
+        let host = bare(target.host);
+        let path = plain(target.path);
         let is_challenge = path.starts_with(CHALLENGES);
         let owner = if is_challenge || self.owners.has_strict { self.owners.of(&host) } else { None };
         let owner = owner.filter(|owner| owner.is_strict || is_challenge);

@@ -88,7 +88,8 @@ pub(crate) fn is_absolute(target: &str) -> bool {
 
 /// Finds a variable that [`Variables`] does not have.
 pub(crate) fn unknown_variable(template: &str) -> Option<&str> {
-    let (uri, client) = (Uri::default(), Ipv4Addr::UNSPECIFIED.into());
+    let uri = Uri::default();
+    let client = Ipv4Addr::UNSPECIFIED.into();
     let any = Variables { scheme: "", host: "", port: None, uri: &uri, method: &Method::GET, client };
     let mut names = template.split('$').skip(1).map(|after| split_name(after).0);
     names.find(|name| !name.is_empty() && name.parse::<usize>().is_err() && any.get(name).is_none())
@@ -100,7 +101,9 @@ pub(crate) fn expand<'a>(
     (rule, path): (&Path, &str),
     value: impl Fn(&str) -> Option<Cow<'a, str>>,
 ) -> String {
-    let (mut out, mut rest, mut groups) = (String::with_capacity(template.len() + path.len()), template, None);
+    let mut out = String::with_capacity(template.len() + path.len());
+    let mut rest = template;
+    let mut groups = None;
     while let Some((before, after)) = rest.split_once('$').filter(|_| out.len() <= TARGET_BYTES_MAX) {
         out.push_str(before);
         let (name, behind) = split_name(after);

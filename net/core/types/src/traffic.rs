@@ -32,9 +32,12 @@ pub struct TrafficPolicy {
 impl TrafficPolicy {
     /// From the tree of a Service, with a sentence for each annotation that is left out because it cannot be understood.
     pub fn read(service: &Value) -> (Self, Vec<String>) {
-        let (mut policy, mut faults) = (Self::default(), Vec::new());
-        let (mut retry, mut ejection) = (RetryRule::default(), EjectionRule::default());
-        let (mut retries, mut ejects) = (false, false);
+        let mut policy = Self::default();
+        let mut faults = Vec::new();
+        let mut retry = RetryRule::default();
+        let mut ejection = EjectionRule::default();
+        let mut retries = false;
+        let mut ejects = false;
         let annotations = service.pointer("/metadata/annotations").and_then(Value::as_object);
         for (name, value) in annotations.into_iter().flatten() {
             let value = value.as_str().unwrap_or_default().trim();

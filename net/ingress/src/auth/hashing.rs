@@ -53,7 +53,9 @@ mod tests {
     /// The runtime has one thread, which a check that ran on it would block.
     #[tokio::test]
     async fn a_namespace_with_slow_hashes_delays_only_itself() {
-        let (hashing, slow, other) = (Hashing::default(), Arc::from("slow"), Arc::from("other"));
+        let hashing = Hashing::default();
+        let slow = Arc::from("slow");
+        let other = Arc::from("other");
         let (finish, finished) = std::sync::mpsc::channel::<()>();
         let mut first = Box::pin(hashing.run(&slow, move || finished.recv().is_err()));
         assert!((&mut first).now_or_never().is_none());

@@ -163,7 +163,8 @@ impl Client {
             spans,
         } = arrival;
         // A balancer that relays port 443 to a plain listener has terminated TLS.
-        let (real_port, is_tls) = (balancer_port.unwrap_or(real_port), is_tls || balancer_port == Some(443));
+        let real_port = balancer_port.unwrap_or(real_port);
+        let is_tls = is_tls || balancer_port == Some(443);
         let text = |text: String| HeaderValue::try_from(text).expect("addresses and numbers are ASCII");
         let forwarded = Forwarded {
             address: text(addr.ip().to_canonical().to_string()),
@@ -254,7 +255,8 @@ impl Client {
         let mut response = answer(client, request, &mut exchange).await;
         exchange.respond(client, &mut response);
         if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-            let (tunnel, exchange) = (client.tunnel.lock().take(), std::mem::take(&mut exchange));
+            let tunnel = client.tunnel.lock().take();
+            let exchange = std::mem::take(&mut exchange);
             *self.tunnel.lock() = tunnel.map(|tunnel| tunnel.map(move |()| drop(exchange)).boxed());
         } else if !self.is_http2 && self.switch.is_handing_over() {
             response.headers_mut().insert(http::header::CONNECTION, HeaderValue::from_static("close"));

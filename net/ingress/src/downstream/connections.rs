@@ -64,7 +64,8 @@ impl Connections {
             // One host can use any address of its subnet.
             IpAddr::V6(ip) => format!("{}/64", Ipv6Addr::from(u128::from(ip) >> 64 << 64)),
         };
-        let (client, is_heavy) = (self.take(&self.clients, &owner)?, self.clients.held(&owner) > self.light_max);
+        let client = self.take(&self.clients, &owner)?;
+        let is_heavy = self.clients.held(&owner) > self.light_max;
         Some(Arc::new(Place {
             pools: self.clone(),
             _client: client,
@@ -95,7 +96,8 @@ impl Place {
 
     /// Counts the connection for a namespace, unless that has used up its share. Repeating it touches no shared state.
     pub(crate) fn enter(&self, namespace: &str) -> bool {
-        let (mut current, pools) = (self.namespace.lock(), &self.pools);
+        let mut current = self.namespace.lock();
+        let pools = &self.pools;
         if current.as_ref().is_some_and(|(share, _)| share.owner() == namespace) {
             return true;
         }
@@ -130,7 +132,8 @@ mod tests {
             // Two nodes, and then an outside client.
             &[("198.51.100.1", "", 600), ("198.51.100.2", "", 0), ("192.0.2.2", "a", 150)],
         ] {
-            let (pools, mut open) = (Arc::new(Connections::new(800)), Vec::new());
+            let pools = Arc::new(Connections::new(800));
+            let mut open = Vec::new();
             for (ip, namespace, expected) in steps {
                 let admitted = (1..).map_while(|port| {
                     pools.admit(&settings, SocketAddr::new(ip.parse().unwrap(), port), ip.starts_with("198."))

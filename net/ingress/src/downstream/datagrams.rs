@@ -65,7 +65,8 @@ fn open(
     port: u16,
     routing: &watch::Receiver<Arc<Routing>>,
 ) -> io::Result<Port> {
-    let (mut tasks, mut leases) = (JoinSet::new(), Vec::new());
+    let mut tasks = JoinSet::new();
+    let mut leases = Vec::new();
     let mut serve = |ip| -> io::Result<()> {
         let routing = routing.clone();
         let request = SocketRequest { server: Server::Proxy, frontend, socket: SocketAddr::new(ip, port) };

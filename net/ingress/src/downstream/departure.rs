@@ -167,7 +167,8 @@ mod tests {
             });
             let stream = TokioIo::new(Watched::new(stream, || is_awaiting.load(Ordering::Relaxed)));
             let server = async { http1::Builder::new().half_close(true).serve_connection(stream, service).await.ok() };
-            let (began, mut received) = (Instant::now(), String::new());
+            let began = Instant::now();
+            let mut received = String::new();
             let play = async {
                 for step in ["GET"].into_iter().chain(script.split(' ')) {
                     match step {

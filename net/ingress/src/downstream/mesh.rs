@@ -70,7 +70,8 @@ impl Interceptor for Mesh {
 }
 
 fn call<'a>(pod: &'a PodNet, service: &'a ServiceId, port: &'a ServicePort) -> MeshCall<'a> {
-    let (namespace, app_protocol) = (&*pod.identity().namespace, port.app_protocol.as_deref());
+    let namespace = &*pod.identity().namespace;
+    let app_protocol = port.app_protocol.as_deref();
     MeshCall { namespace, service, port: port.port, port_name: &port.name, app_protocol }
 }
 

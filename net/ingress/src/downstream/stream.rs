@@ -127,7 +127,8 @@ impl Route {
 
     /// Connects to an endpoint, and returns the TLS settings that it needs.
     async fn connect(&self, arrival: &ClientOrigin, at: usize) -> Option<(Stream, Option<Arc<Connector>>)> {
-        let (mut upstream, mut tried) = (self.routing.upstreams[at].clone(), Vec::<SocketAddr>::new());
+        let mut upstream = self.routing.upstreams[at].clone();
+        let mut tried = Vec::<SocketAddr>::new();
         let mut vigil = ServiceWatch::default();
         loop {
             let Some(chosen) = upstream.choose(&arrival.switch, arrival.addr.ip(), None, &tried) else {

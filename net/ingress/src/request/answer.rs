@@ -424,8 +424,10 @@ fn switch_protocols(
         let driven = std::future::poll_fn(|cx| body.drive(cx));
         driven.await;
         let result = async {
-            let (one, other) = (upgrade.await?, other.await?);
-            let (mut one, mut other) = (TokioIo::new(one), TokioIo::new(other));
+            let one = upgrade.await?;
+            let other = other.await?;
+            let mut one = TokioIo::new(one);
+            let mut other = TokioIo::new(other);
             Ok::<_, hyper::Error>(tokio::io::copy_bidirectional(&mut one, &mut other).await)
         };
         if let Err(error) = result.await {

@@ -240,7 +240,8 @@ impl BodyTimeouts {
     }
 
     fn poll_over(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        let (silence, end) = (self.silence, self.end);
+        let silence = self.silence;
+        let end = self.end;
         let sleep = self.sleep.get_or_insert_with(|| {
             let silent = silence.map(|silence| Instant::now() + silence);
             let until = [silent, end].into_iter().flatten().min();

@@ -68,7 +68,9 @@ pub(crate) fn send_copies<'a>(
         copy.method_mut().clone_from(request.method());
         copy.uri_mut().clone_from(request.uri());
         copy.headers_mut().clone_from(request.headers());
-        let (switch, address, upstream) = (client.switch.clone(), client.addr.ip(), upstream.clone());
+        let switch = client.switch.clone();
+        let address = client.addr.ip();
+        let upstream = upstream.clone();
         let pod = client.caller().map(|caller| caller.pod.clone());
         tasks.spawn(async move {
             let _place = place;
@@ -100,8 +102,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_response_without_an_end_holds_no_place_for_ever() {
         let switch = Switch::new(Config::new(NodeName::new("n"), [127, 0, 0, 1].into()));
-        let (uid, text) = (Uid::new("u"), str::to_owned);
-        let (namespace, name, hostname, service_account) = (text("d"), text("p"), text("p"), text("default"));
+        let uid = Uid::new("u");
+        let text = str::to_owned;
+        let namespace = text("d");
+        let name = text("p");
+        let hostname = text("p");
+        let service_account = text("default");
         let identity =
             PodIdentity { uid, namespace, name, ips: IpAddr::from([10, 64, 0, 2]).into(), hostname, service_account };
         let listener = switch.add_pod(identity).listen("0.0.0.0:80".parse().unwrap(), 8).unwrap();

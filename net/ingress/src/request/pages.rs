@@ -152,7 +152,8 @@ mod tests {
 
     #[test]
     fn a_redirect_changes_what_it_names() {
-        let (scheme, host) = (Some("https".to_owned()), Some("b.test".to_owned()));
+        let scheme = Some("https".to_owned());
+        let host = Some("b.test".to_owned());
         let prefix = PathRewrite::Prefix("/new".to_owned());
         let redirect =
             |scheme: &Option<String>, host: &Option<String>, port: Option<u16>, path: &PathRewrite| Redirect {
@@ -163,7 +164,8 @@ mod tests {
                 location: None,
                 status: StatusCode::FOUND,
             };
-        let (none, keep) = (None, PathRewrite::Keep);
+        let none = None;
+        let keep = PathRewrite::Keep;
         for (redirect, expected) in [
             (redirect(&none, &none, None, &keep), "http://a.test:8080/old/x?q=1"),
             (redirect(&scheme, &none, None, &keep), "https://a.test/old/x?q=1"),

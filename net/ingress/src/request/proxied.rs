@@ -56,8 +56,10 @@ impl ProxiedRequest<'_> {
         if kept.is_some() {
             upstream.backends.calls.begin();
         }
-        let (switch, times) = (&self.client.switch, self.times);
-        let (mut tried, mut vigil) = (Tried::default(), ServiceWatch::default());
+        let switch = &self.client.switch;
+        let times = self.times;
+        let mut tried = Tried::default();
+        let mut vigil = ServiceWatch::default();
         let mut attempts = Attempts::begin(switch.now());
         loop {
             let Some(chosen) = self.choose(&upstream, &tried) else {
@@ -180,7 +182,9 @@ impl Kept {
         let body = timeout(times.head, body).await.map_err(|_| STALLED)?;
         let body = body.map_err(|error| refusal(UploadFault::from(&error)))?.to_bytes();
         *request.body_mut() = RequestBody::kept(body.clone());
-        let (method, uri, headers) = (request.method().clone(), request.uri().clone(), request.headers().clone());
+        let method = request.method().clone();
+        let uri = request.uri().clone();
+        let headers = request.headers().clone();
         Ok(Some(Self { method, uri, headers, body }))
     }
 

@@ -66,7 +66,8 @@ pub(crate) struct Connectors {
 
 impl Connectors {
     pub(crate) fn get(&mut self, routes: &Routes, settings: Settings) -> Arc<Connector> {
-        let (check, key) = (settings.0.clone(), settings.1.as_ref().and_then(|name| routes.keys.get(name)).cloned());
+        let check = settings.0.clone();
+        let key = settings.1.as_ref().and_then(|name| routes.keys.get(name)).cloned();
         let authorities =
             authorities::find(&routes.authorities, check.as_ref().map_or(&[], |check| &check.authorities));
         let slot = self.known.entry(settings).or_default();
@@ -144,8 +145,8 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         let Some(check) = &self.check else { return Ok(ServerCertVerified::assertion()) };
-        let (parsed, algorithms) =
-            (ParsedCertificate::try_from(certificate)?, PROVIDER.signature_verification_algorithms.all);
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let algorithms = PROVIDER.signature_verification_algorithms.all;
         let roots = if check.trusts_system { &*SYSTEM } else { &self.roots };
         verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)?;
         if check.alt_names.is_empty() {

@@ -102,7 +102,8 @@ impl Pool {
         peer.remote = Some(remote.clone());
         // Tells the sides of a canary apart.
         peer.mark = format!("{:x}", md5::compute(format!("{}:{}", remote.host, remote.port)));
-        let (peer, mut backends) = (Arc::new(peer), Backends::of_pod(addr));
+        let peer = Arc::new(peer);
+        let mut backends = Backends::of_pod(addr);
         backends.service = ServiceId { namespace: remote.namespace.clone(), name: remote.host.clone() };
         backends.policy = Arc::new(TrafficPolicy { requests_max: Some(REQUESTS_MAX), ..TrafficPolicy::default() });
         backends.calls = calls;

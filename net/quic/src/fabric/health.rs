@@ -64,7 +64,9 @@ impl Link {
 impl Inner {
     /// Returns the state of the link to a node. A node that is avoided for lack of a link is dialed in the background.
     pub(super) fn reachability(self: &Arc<Self>, node: &NodeName) -> Reachability {
-        let (peer, addr, now) = (self.peer(node), self.switch.quic_addr(node), Instant::now());
+        let peer = self.peer(node);
+        let addr = self.switch.quic_addr(node);
+        let now = Instant::now();
         let (state, is_probe_due) = {
             let link = peer.borrow();
             let is_linked = link.usable(addr).is_some();
@@ -85,7 +87,8 @@ impl Inner {
     /// Watches a connection for as long as it is served. It sends nothing while the connection is idle.
     pub(super) async fn watch_link(&self, node: &NodeName, kept: &Kept) -> Infallible {
         let connection = &kept.connection;
-        let (mut sent, mut received) = (0, 0);
+        let mut sent = 0;
+        let mut received = 0;
         loop {
             tokio::time::sleep(CHECK).await;
             let has_sent = std::mem::replace(&mut sent, connection.sent_requests()) != sent;

@@ -170,7 +170,8 @@ pub(crate) struct Detour {
 
 impl Detour {
     pub(crate) fn new(socket: &Socket, link: Connection) -> Detour {
-        let (detours, direct) = (socket.detours().clone(), socket.direct().clone());
+        let detours = socket.detours().clone();
+        let direct = socket.direct().clone();
         detours.0.lock().links.push((link.clone(), None));
         Detour { detours, direct, link }
     }

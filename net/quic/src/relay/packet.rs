@@ -42,7 +42,8 @@ impl NodeAddr {
     }
 
     pub(crate) fn to_bytes(self) -> [u8; 6] {
-        let ([a, b, c, d], [e, f]) = (self.0.ip().octets(), self.0.port().to_be_bytes());
+        let [a, b, c, d] = self.0.ip().octets();
+        let [e, f] = self.0.port().to_be_bytes();
         [a, b, c, d, e, f]
     }
 

@@ -90,7 +90,8 @@ impl Socket {
             let arrived = self.detours.take(cx, buffers);
             if !arrived.is_empty() {
                 for (packet, meta) in arrived.iter().zip(metas) {
-                    let (addr, len) = (self.in_family(packet.from.addr()), packet.len);
+                    let addr = self.in_family(packet.from.addr());
+                    let len = packet.len;
                     *meta = RecvMeta { addr, len, stride: len, ecn: None, dst_ip: None };
                 }
                 return Poll::Ready(Ok(arrived.len()));
@@ -122,7 +123,9 @@ impl Socket {
 
     /// Takes the marked packets out of a buffer, and moves the others together.
     fn sift(&self, buffer: &mut [u8], meta: &mut RecvMeta) {
-        let (stride, mut kept, mut at) = (meta.stride.max(1), 0, 0);
+        let stride = meta.stride.max(1);
+        let mut kept = 0;
+        let mut at = 0;
         while at < meta.len {
             let packet = at..meta.len.min(at + stride);
             at = packet.end;

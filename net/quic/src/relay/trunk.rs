@@ -30,7 +30,8 @@ impl Trunk {
     }
 
     fn take_frames(&self) -> Vec<u8> {
-        let (mut queue, mut frames) = (self.0.queue.lock(), Vec::new());
+        let mut queue = self.0.queue.lock();
+        let mut frames = Vec::new();
         while frames.len() < WRITE_BYTES
             && let Some(Piece { node, bytes, .. }) = queue.pop()
         {
@@ -45,7 +46,8 @@ impl Trunk {
 impl Relay {
     /// Sends the packets for a node through a trunk, or with `None` over its own link.
     pub fn route(&self, node: &str, trunk: Option<Trunk>) {
-        let (node, mut trunks) = (NodeAddr::of(node), self.0.trunks.lock());
+        let node = NodeAddr::of(node);
+        let mut trunks = self.0.trunks.lock();
         match trunk {
             Some(trunk) => trunks.insert(node, trunk),
             None => trunks.remove(&node),
@@ -56,7 +58,8 @@ impl Relay {
     pub async fn receive(&self, stream: BiStream) -> io::Result<()> {
         let mut stream = BufReader::new(stream);
         loop {
-            let (mut datagram, mut from) = (vec![0; usize::from(stream.read_u16().await?)], [0; 6]);
+            let mut datagram = vec![0; usize::from(stream.read_u16().await?)];
+            let mut from = [0; 6];
             stream.read_exact(&mut from).await?;
             stream.read_exact(&mut datagram).await?;
             let piece = Piece::decode(&datagram.into()).ok_or(io::ErrorKind::InvalidData)?;

@@ -51,7 +51,8 @@ pub(super) fn kernel_bytes(fd: RawFd) -> Option<u64> {
 }
 
 fn option<const WORDS: usize>(fd: RawFd, name: libc::c_int) -> Option<[u32; WORDS]> {
-    let (mut value, mut len) = ([0_u32; WORDS], size_of::<[u32; WORDS]>() as libc::socklen_t);
+    let mut value = [0_u32; WORDS];
+    let mut len = size_of::<[u32; WORDS]>() as libc::socklen_t;
     // SAFETY: the kernel writes at most `len` bytes, which `value` has.
     let result = unsafe { libc::getsockopt(fd, libc::SOL_SOCKET, name, value.as_mut_ptr().cast(), &raw mut len) };
     (result == 0).then_some(value)

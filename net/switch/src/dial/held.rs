@@ -164,18 +164,23 @@ mod tests {
     async fn a_pod_that_is_there_before_it_listens_is_tried_again() {
         let switch = Switch::new(Config::new(NodeName::new("n1"), [192, 0, 2, 1].into()));
         let [first, client] = [2, 3].map(|last| {
-            let (uid, name) = (Uid::new(format!("{last}")), format!("p{last}"));
-            let (ips, hostname, account) = (IpAddr::from([10, 64, 0, last]).into(), name.clone(), "default".to_owned());
+            let uid = Uid::new(format!("{last}"));
+            let name = format!("p{last}");
+            let ips = IpAddr::from([10, 64, 0, last]).into();
+            let hostname = name.clone();
+            let account = "default".to_owned();
             switch.add_pod(PodIdentity { uid, namespace: "d".into(), name, ips, hostname, service_account: account })
         });
-        let (ports, labels) = (json!([{"port": 80}]), json!({"kubernetes.io/service-name": "web"}));
+        let ports = json!([{"port": 80}]);
+        let labels = json!({"kubernetes.io/service-name": "web"});
         let service =
             json!({"metadata": {"name": "web", "namespace": "d"}, "spec": {"clusterIP": "10.43.0.7", "ports": ports}});
         switch.apply(Update::service(&service).unwrap());
         let meta = json!({"name": "s", "namespace": "d", "labels": labels, "annotations": {"dhow.dev/wakes": "true"}});
         let endpoints = json!([{"addresses": ["10.64.0.2"]}]);
         switch.apply(Update::slice(&json!({"metadata": meta, "ports": ports, "endpoints": endpoints})).unwrap());
-        let (began, mut waiting) = (Instant::now(), switch.waiting());
+        let began = Instant::now();
+        let mut waiting = switch.waiting();
         let call = client.connect("10.43.0.7:80".parse().unwrap());
         waiting.wait_for(|services| !services.is_empty()).await.unwrap();
         let listener = first.listen("0.0.0.0:80".parse().unwrap(), 16).unwrap();
@@ -195,7 +200,9 @@ mod tests {
 
     #[test]
     fn places_are_counted_and_bounded() {
-        let (held, web, db) = (Held::new(), ServiceId::new("d", "web"), ServiceId::new("e", "db"));
+        let held = Held::new();
+        let web = ServiceId::new("d", "web");
+        let db = ServiceId::new("e", "db");
         let waiting = held.watch();
         let first = held.place(&db).unwrap_or_else(|_| panic!("there is room"));
         let others: Vec<HeldConnection> = (1..HELD_MAX).filter_map(|_| held.place(&web).ok()).collect();

@@ -85,7 +85,8 @@ impl Switch {
         if !self.tables().has_policies() {
             return Ok(());
         }
-        let (own, called) = (pod.workload(), self.caller(to.ip()).await.ok_or(NetError::Denied)?);
+        let own = pod.workload();
+        let called = self.caller(to.ip()).await.ok_or(NetError::Denied)?;
         if called.namespace == own.namespace {
             return Ok(());
         }

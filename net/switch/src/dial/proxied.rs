@@ -33,7 +33,8 @@ impl PodNet {
     /// Opens a tunnel, in which the caller must start TLS and verify `host`. Returns `None` if the host is not one for the
     /// proxy, or the Pod may not reach it.
     pub async fn connect_through(&self, proxy: &Proxy, host: &str, port: u16) -> io::Result<Option<Stream>> {
-        let (switch, pod) = (self.switch(), &self.pod);
+        let switch = self.switch();
+        let pod = &self.pod;
         let version = switch.policy_version();
         let Some(Destination { host: target, addr }) = switch.destination(pod, host, port).await else {
             return Ok(None);

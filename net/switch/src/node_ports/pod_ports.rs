@@ -64,9 +64,11 @@ impl HostPorts {
         since: Time,
         tell: impl Fn(HostPort, HostPortEvent) + Send + Sync + 'static,
     ) -> Self {
-        let (mut tasks, tell) = (JoinSet::new(), Arc::new(tell));
+        let mut tasks = JoinSet::new();
+        let tell = Arc::new(tell);
         for port in ports {
-            let (net, tell) = (net.clone(), tell.clone());
+            let net = net.clone();
+            let tell = tell.clone();
             tasks.spawn(boxed(async move { keep_open(&net, port, since, |event| tell(port, event)).await }));
         }
         Self { _tasks: tasks }
@@ -132,7 +134,8 @@ struct Published {
 
 impl Published {
     fn new(net: &PodNet, at: SocketAddr, port: HostPort) -> Self {
-        let (switch, key) = (net.switch.clone(), (port.proto, at));
+        let switch = net.switch.clone();
+        let key = (port.proto, at);
         let backends = Backends::of_pod(SocketAddr::new(net.ip(), port.target));
         switch.open_ports().of_pods.write().insert(key, Arc::new(backends));
         Self { switch, port: key }
@@ -169,8 +172,11 @@ impl Drop for Claimed {
 }
 
 async fn keep_open(net: &PodNet, port: HostPort, since: Time, tell: impl Fn(HostPortEvent)) {
-    let (mut at, mut told, mut moves) = (port.at, None, net.switch.moves());
-    let (mut claimed, mut changes) = (None::<Claimed>, net.switch.changes());
+    let mut at = port.at;
+    let mut told = None;
+    let mut moves = net.switch.moves();
+    let mut claimed = None::<Claimed>;
+    let mut changes = net.switch.changes();
     loop {
         let ip = net.switch.current_ip(port.at.ip());
         at.set_ip(ip);
@@ -194,7 +200,8 @@ async fn keep_open(net: &PodNet, port: HostPort, since: Time, tell: impl Fn(Host
             tell(HostPortEvent::Moved(at));
             continue;
         }
-        let (is_lost, error) = (is_address_lost(&net.switch, ip, &error), error.to_string());
+        let is_lost = is_address_lost(&net.switch, ip, &error);
+        let error = error.to_string();
         if !is_lost && told.as_ref() != Some(&error) {
             tell(HostPortEvent::Failed(error.clone()));
             told = Some(error);
@@ -205,7 +212,8 @@ async fn keep_open(net: &PodNet, port: HostPort, since: Time, tell: impl Fn(Host
 
 /// Serves a port until its lease ends.
 async fn serve(net: &PodNet, request: SocketRequest, port: HostPort) -> io::Result<()> {
-    let (switch, at) = (&net.switch, request.socket);
+    let switch = &net.switch;
+    let at = request.socket;
     match port.proto {
         Proto::Tcp => {
             let (listener, lease) = switch.listen(request)?;
@@ -311,8 +319,10 @@ mod tests {
             [("a", 2), ("b", 3), ("c", 4)].map(|(name, last)| add_pod(&switch, name, last));
         let spec = json!({"podSelector": {}, "ingress": [{"from": [{"ipBlock": {"cidr": "10.64.0.3/32"}}]}]});
         switch.apply(Update::policy(&json!({"metadata": {"name": "p", "namespace": "a"}, "spec": spec})).unwrap());
-        let (any, to) = ("0.0.0.0:80".parse().unwrap(), "192.0.2.1:9090".parse().unwrap());
-        let (listener, socket) = (server.listen(any, 8).unwrap(), server.udp_bind(any).unwrap());
+        let any = "0.0.0.0:80".parse().unwrap();
+        let to = "192.0.2.1:9090".parse().unwrap();
+        let listener = server.listen(any, 8).unwrap();
+        let socket = server.udp_bind(any).unwrap();
         for at in [to, "0.0.0.0:9090".parse().unwrap()] {
             let _published =
                 [Proto::Tcp, Proto::Udp].map(|proto| Published::new(&server, at, HostPort { proto, at, target: 80 }));
@@ -336,7 +346,8 @@ mod tests {
             [("a", 2), ("b", 3), ("c", 4)].map(|(name, last)| add_pod(&switch, name, last));
         let metadata = json!({"name": "web", "namespace": "a", "labels": {"kubernetes.io/service-name": "web"}});
         let policy = json!({"podSelector": {}, "ingress": [{"from": [{"ipBlock": {"cidr": "10.64.0.3/32"}}]}]});
-        let (ports, endpoints) = (json!([{"port": 80}]), json!([{"addresses": ["10.64.0.2"]}]));
+        let ports = json!([{"port": 80}]);
+        let endpoints = json!([{"addresses": ["10.64.0.2"]}]);
         let service =
             json!({"type": "LoadBalancer", "clusterIP": "10.43.0.7", "externalIPs": ["192.0.2.1"], "ports": ports});
         for update in [
@@ -352,7 +363,8 @@ mod tests {
             let at: SocketAddr = at.parse().unwrap();
             let to = SocketAddr::new(switch.node_ip(), at.port());
             let register = || Registration::new(&switch, NodePort { proto: Proto::Tcp, number }, at);
-            let (replaced, current) = (register(), register());
+            let replaced = register();
+            let current = register();
             drop(replaced);
             let _call = friend.connect(to).await.unwrap();
             assert_eq!(listener.accept().await.unwrap().peer_addr().ip(), friend.ip());
@@ -372,7 +384,8 @@ mod tests {
             HostPorts::open(&pod, vec![HostPort { proto: Proto::Tcp, at, target: 80 }], Time::default(), |_, _| {});
         let limit = &switch.open_ports().limit;
         let take_all = |namespace| std::iter::from_fn(|| limit.take(namespace)).collect::<Vec<_>>();
-        let (_others, used) = (take_all("b"), || limit.held("a"));
+        let _others = take_all("b");
+        let used = || limit.held("a");
         let deadline = dhow_testing::Deadline::new("the connection's start and end");
         let _call = loop {
             deadline.check();

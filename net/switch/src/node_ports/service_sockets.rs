@@ -26,7 +26,8 @@ pub(super) struct Registration {
 
 impl Registration {
     pub(super) fn new(switch: &Switch, port: NodePort, at: SocketAddr) -> Self {
-        let (key, number) = ((port.proto, at), Arc::new(port.number));
+        let key = (port.proto, at);
+        let number = Arc::new(port.number);
         switch.open_ports().of_services.0.write().insert(key, number.clone());
         Self { switch: switch.clone(), key, number }
     }

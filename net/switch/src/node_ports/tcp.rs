@@ -99,7 +99,9 @@ fn give(mut dial: Dial, mut carrier: Carrier, client: SocketAddr) -> Option<Onwa
             return None;
         }
         let (socket, permit) = carrier.into_std()?;
-        let (addr, load, permit) = (hop.addr, hop.load, Some(permit));
+        let addr = hop.addr;
+        let load = hop.load;
+        let permit = Some(permit);
         match pod.hand_over(HostIncoming { socket, local: addr, peer: client, load, permit }) {
             None => {
                 dial.accepted(addr);

@@ -290,7 +290,8 @@ mod tests {
     #[tokio::test]
     async fn a_client_is_shown_to_pods_that_can_answer_there() {
         let switch = Switch::new(Config::new(NodeName::new("n"), [192, 0, 2, 1].into()));
-        let (of_ipv4, of_ipv6) = ("10.64.0.2", "fd64:686f:7700:1::a40:2");
+        let of_ipv4 = "10.64.0.2";
+        let of_ipv6 = "fd64:686f:7700:1::a40:2";
         for (client, pod, expected) in [
             ("192.0.2.7", of_ipv4, true),
             ("192.0.2.7", of_ipv6, true),

@@ -304,11 +304,13 @@ mod tests {
                 self.0.store(true, std::sync::atomic::Ordering::Relaxed);
             }
         }
-        let (queue, [earlier, parked]) = (Queue::new(8), [(); 2].map(|()| Arc::new(Flag::default())));
+        let queue = Queue::new(8);
+        let [earlier, parked] = [(); 2].map(|()| Arc::new(Flag::default()));
         assert!(queue.poll_ready(&mut Context::from_waker(&earlier.clone().into())).is_pending());
         assert!(queue.park(&parked.clone().into()));
         assert_eq!(Arc::strong_count(&earlier), 1);
-        let (from, to) = ("10.64.0.3:4000".parse().unwrap(), "10.64.0.2:80".parse().unwrap());
+        let from = "10.64.0.3:4000".parse().unwrap();
+        let to = "10.64.0.2:80".parse().unwrap();
         let (_caller, callee) = Stream::pair(crate::stream::Ends { from, called: to, to });
         assert!(queue.offer(Incoming::Ready(callee)).is_none());
         assert!(parked.0.load(std::sync::atomic::Ordering::Relaxed));
@@ -336,13 +338,15 @@ mod tests {
             let client = TcpStream::connect(host.local_addr().unwrap()).unwrap();
             let socket = host.accept().unwrap().0;
             socket.set_nonblocking(true).unwrap();
-            let (local, peer) = (at("10.64.0.2:80"), at("192.0.2.77:4000"));
+            let local = at("10.64.0.2:80");
+            let peer = at("192.0.2.77:4000");
             assert!(pod.pod.hand_over(HostIncoming { socket, local, peer, load: None, permit: None }).is_none());
             client
         };
         let hears = |mut client: TcpStream| client.read(&mut [0]).map_err(|error| error.kind());
         let listener = pod.listen(at("0.0.0.0:80"), 8).unwrap();
-        let (accepted, denied) = (call(), call());
+        let accepted = call();
+        let denied = call();
         drop(listener.try_accept().unwrap().unwrap());
         assert_eq!(hears(accepted), Ok(0), "an orderly end");
         let policy = json!({"metadata": {"name": "p", "namespace": "n"},

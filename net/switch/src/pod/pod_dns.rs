@@ -78,7 +78,8 @@ impl PodDns {
 
     /// The content of `/etc/resolv.conf`.
     pub(crate) fn resolv_conf(&self, switch: &Switch, namespace: &str) -> String {
-        let (server, machine) = (switch.dns_ip(), switch.resolver().search_domains());
+        let server = switch.dns_ip();
+        let machine = switch.resolver().search_domains();
         let server: Vec<IpAddr> = server.into_iter().collect();
         match self.policy {
             DnsPolicy::Cluster => {

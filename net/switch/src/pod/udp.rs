@@ -243,7 +243,8 @@ impl Socket {
             Verdict::Allowed => {}
             Verdict::Denied => return Err(NetError::Denied),
             Verdict::Unknown(node) => {
-                let (pod, port) = (self.net.pod.clone(), self.addr.port());
+                let pod = self.net.pod.clone();
+                let port = self.addr.port();
                 switch.after_identifying(node.clone(), to.ip(), move |switch| {
                     if switch.judge_datagram(&pod, Direction::Egress, port, to) == Verdict::Allowed
                         && let Some(remote) = switch.remote()
@@ -266,7 +267,8 @@ impl Socket {
 
     /// Has the cluster's DNS server answer. A question beyond the limit is lost, as on a busy network.
     fn ask(&self, question: Bytes, server: SocketAddr) {
-        let (switch, mailbox) = (self.net.switch.clone(), self.mailbox.clone());
+        let switch = self.net.switch.clone();
+        let mailbox = self.mailbox.clone();
         let Ok(turn) = self.questions.clone().try_acquire_owned() else { return };
         let namespace = self.net.identity().namespace.clone();
         self.net.switch.spawn(async move {

@@ -153,7 +153,8 @@ impl HostStream {
 
     /// Asks the kernel. An end is remembered, since the kernel tells of a reset only once.
     fn read_kernel(&self, max: usize) -> Result<Option<Bytes>, ReadError> {
-        let (socket, mut buffer) = (self.read.as_ref(), [MaybeUninit::uninit(); READ_BYTES_MAX]);
+        let socket = self.read.as_ref();
+        let mut buffer = [MaybeUninit::uninit(); READ_BYTES_MAX];
         // A short read does not show that the socket is empty: Linux also stops at a mark of urgent data.
         let receive = || {
             let ((bytes, _), _) = rustix::net::recv(socket, &mut buffer[..max], RecvFlags::empty())?;

@@ -179,7 +179,8 @@ impl RemoteStream {
             has_late_input: false,
             has_task: false,
         };
-        let (input, output) = (Readiness::new(), Readiness::new());
+        let input = Readiness::new();
+        let output = Readiness::new();
         Arc::new(Self { state: Mutex::new(state), input, output, room: Arc::default(), runtime })
     }
 
@@ -197,7 +198,8 @@ impl RemoteStream {
     }
 
     pub(crate) fn try_read(&self, max: usize) -> Result<Option<Bytes>, ReadError> {
-        let (mut state, max) = (self.state.lock(), max.max(1));
+        let mut state = self.state.lock();
+        let max = max.max(1);
         if state.ahead.is_empty() && self.read_ahead(&mut state)?.is_pending() {
             return Ok(None);
         }
@@ -500,7 +502,8 @@ impl RemoteStream {
         self.output.signal.register(cx);
         let is_flushed = self.flush(&mut state).is_ready() || matches!(state.link, Link::Closed);
         self.discard(&mut state, cx);
-        let (owner, has_room) = (state.owner, state.room() >= PIPE_BYTES_MAX / 2);
+        let owner = state.owner;
+        let has_room = state.room() >= PIPE_BYTES_MAX / 2;
         let is_done = is_flushed && (owner != Owner::Present || !state.has_work());
         state.has_task = !is_done;
         if is_done && owner == Owner::Gone {
@@ -607,7 +610,8 @@ mod tests {
 
     #[tokio::test]
     async fn attaching_wakes_a_writer_that_filled_the_queue() {
-        let (stream, writer) = (RemoteStream::new(Handle::current()), Readiness::new());
+        let stream = RemoteStream::new(Handle::current());
+        let writer = Readiness::new();
         stream.try_write(&vec![7; PIPE_BYTES_MAX]).unwrap();
         assert!(writer.attempt(|cx| stream.poll_writable(cx)).is_pending());
         let (link, _peer) = duplex(2 * PIPE_BYTES_MAX);
@@ -617,7 +621,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_bulk_writer_waits_after_each_burst_although_the_link_has_room() {
-        let (stream, (link, mut peer)) = (RemoteStream::new(Handle::current()), duplex(1 << 24));
+        let stream = RemoteStream::new(Handle::current());
+        let (link, mut peer) = duplex(1 << 24);
         stream.attach(Box::new(link));
         let mut sent = Vec::new();
         for _ in 0..3 {
@@ -639,7 +644,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_dropped_stream_waits_for_a_slow_reader_but_not_for_a_peer_that_only_writes() {
         for (writes, pause, delivered) in [(false, LINGER * 10, 100), (true, LINGER / 2, 100), (true, LINGER * 2, 16)] {
-            let (stream, (link, mut peer)) = (RemoteStream::new(Handle::current()), duplex(16));
+            let stream = RemoteStream::new(Handle::current());
+            let (link, mut peer) = duplex(16);
             stream.attach(Box::new(link));
             stream.try_write(&[7; 100]).unwrap();
             stream.leave();

@@ -57,7 +57,8 @@ impl Switch {
         let from = self.source_of(peer, from)?;
         let pod = self.pod_at(to.ip()).ok_or(NetError::HostUnreachable)?;
         self.meet(peer, from.ip()).await;
-        let (contact, version) = (Contact::from(from.ip(), to.port(), Proto::Tcp), self.policy_version());
+        let contact = Contact::from(from.ip(), to.port(), Proto::Tcp);
+        let version = self.policy_version();
         self.settle(&pod, &contact).await?;
         let stream = RemoteStream::new(self.runtime());
         let accepted = Accepted::new(stream.clone());

@@ -123,7 +123,8 @@ impl Switch {
     /// an outer Service.
     pub(crate) fn accept_answer(&self, name: &str, mut ips: Vec<IpAddr>) -> Vec<IpAddr> {
         ips.retain(|ip| is_open(*ip));
-        let (name, tables) = (name.trim_end_matches('.').to_ascii_lowercase(), self.tables());
+        let name = name.trim_end_matches('.').to_ascii_lowercase();
+        let tables = self.tables();
         if tables.is_outer(&name) {
             // A tenant could give its own Service such an address.
             if let Some(ip) = ips.iter().find(|ip| tables.is_inside(**ip)) {

@@ -87,7 +87,8 @@ impl PodCapacity {
         let room = free_slots.min((self.command_pods + spare).saturating_sub(used.command_pods));
         // A node with few addresses gets more when its Pods use them up. Earlier control nodes stop at 16,384.
         let max = self.pods.min(addresses.max(COMMAND_PODS_MAX));
-        let (safe, step) = ((used.pods + room).min(max), room / 16 + spare);
+        let safe = (used.pods + room).min(max);
+        let step = room / 16 + spare;
         let base = if safe >= self.command_pods { self.command_pods } else { 0 };
         let wanted = (used.pods + room).saturating_sub(step).clamp(base, max);
         let is_round = wanted == max || wanted == self.command_pods;
@@ -138,7 +139,8 @@ mod tests {
     }
 
     fn fill_node(capacity: PodCapacity, addresses: u64, commands_of: impl Fn(u64) -> u64) -> (u64, u64) {
-        let (mut allocatable, mut writes) = (capacity.command_pods, 0);
+        let mut allocatable = capacity.command_pods;
+        let mut writes = 0;
         let mut used = SlotUse { slots: 1, ..SlotUse::default() };
         while used.pods < allocatable {
             let commands = commands_of(used.pods);

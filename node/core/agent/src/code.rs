@@ -55,7 +55,8 @@ mod tests {
 
     #[test]
     fn only_the_first_start_of_a_permitted_server_waits() {
-        let (one, two) = (json!([{"name": "c"}]), json!([{"name": "c"}, {"name": "d"}]));
+        let one = json!([{"name": "c"}]);
+        let two = json!([{"name": "c"}, {"name": "d"}]);
         let sidecar = json!([{"name": "c", "restartPolicy": "Always"}]);
         for (labels, spec, expected) in [
             (json!({}), json!({"containers": one}), (true, true)),

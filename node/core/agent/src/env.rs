@@ -200,7 +200,8 @@ impl ServiceLink {
                 })
             })
             .collect();
-        let (namespace, name) = (text("/metadata/namespace"), text("/metadata/name"));
+        let namespace = text("/metadata/namespace");
+        let name = text("/metadata/name");
         let variables = variables(&name, &ip, &ports)?;
         let lines = variables.iter().map(|(name, value)| format!("{name}={value}\n"));
         Some(Self {
@@ -219,7 +220,8 @@ impl ServiceLink {
 /// The variables for a service with these ports; `None` if it has none.
 fn variables(name: &str, ip: &str, ports: &[LinkPort]) -> Option<Vec<(String, String)>> {
     let word = |text: &str| text.to_ascii_uppercase().replace('-', "_");
-    let (service, first) = (word(name), ports.first()?);
+    let service = word(name);
+    let first = ports.first()?;
     let host = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
     let url = |p: &LinkPort| format!("{}://{host}:{}", p.protocol.to_ascii_lowercase(), p.port);
     let mut env = vec![

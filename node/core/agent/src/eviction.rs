@@ -343,7 +343,8 @@ impl Observation {
     /// Returns the namespace whose Pods and claims use more of the disk than everything else together, if there is one.
     pub fn largest_disk_user(&self) -> Option<String> {
         let disk = self.disk?;
-        let (mut used, mut claims) = (BTreeMap::<&str, u64>::new(), BTreeMap::new());
+        let mut used = BTreeMap::<&str, u64>::new();
+        let mut claims = BTreeMap::new();
         for seen in &self.pods {
             let namespace = seen.pod.metadata.namespace.as_deref().unwrap_or_default();
             *used.entry(namespace).or_default() += seen.used(Signal::Disk);
@@ -549,14 +550,17 @@ fn victim(signal: Signal, node: &Observation, threshold: u64, lacking: u64) -> O
 
 fn shortage(signal: Signal, seen: &PodUse, threshold: u64, available: u64) -> String {
     let resource = signal.resource();
-    let (threshold, available) = (signal.quantity(threshold), signal.quantity(available));
+    let threshold = signal.quantity(threshold);
+    let available = signal.quantity(available);
     let mut message =
         format!("The node was low on resource: {resource}. Threshold quantity: {threshold}, available: {available}. ");
     for container in containers(&seen.pod) {
         let used = seen.containers.get(&container.name).map_or(0, |used| used.of(signal));
         let requested = request(&seen.pod, container, resource);
         if used > requested {
-            let (name, used, requested) = (&container.name, signal.quantity(used), signal.quantity(requested));
+            let name = &container.name;
+            let used = signal.quantity(used);
+            let requested = signal.quantity(requested);
             message.push_str(&format!(
                 "Container {name} was using {used}, request is {requested}, has larger consumption of {resource}. "
             ));

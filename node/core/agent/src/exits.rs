@@ -79,7 +79,8 @@ impl SavedExit {
         let is_init = spec.init_containers.iter().flatten().any(|init| init.name == self.container);
         let all = spec.containers.iter().chain(spec.init_containers.iter().flatten());
         let Some(own) = all.into_iter().find(|container| container.name == self.container) else { return };
-        let (image, is_ephemeral) = (own.image.clone().unwrap_or_default(), is_ephemeral(pod, &self.container));
+        let image = own.image.clone().unwrap_or_default();
+        let is_ephemeral = is_ephemeral(pod, &self.container);
         let status = pod.status.get_or_insert_default();
         let list = match (is_init, is_ephemeral) {
             (true, _) => status.init_container_statuses.get_or_insert_default(),
@@ -90,7 +91,8 @@ impl SavedExit {
             list.push(ContainerStatus { name: self.container.clone(), image, ..ContainerStatus::default() });
             list.len() - 1
         });
-        let (stored, attempt) = (&mut list[at], i32::try_from(self.attempt).unwrap_or(i32::MAX));
+        let stored = &mut list[at];
+        let attempt = i32::try_from(self.attempt).unwrap_or(i32::MAX);
         let mut ends = stored.state.iter().chain(&stored.last_state).filter_map(|state| state.terminated.as_ref());
         if stored.restart_count > attempt || ends.any(|end| end.container_id == self.terminated.container_id) {
             return;

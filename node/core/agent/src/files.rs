@@ -116,7 +116,8 @@ mod tests {
         assert_eq!(names, ["/etc/hosts", "/etc/hostname", "/dev/termination-log"]);
         assert!(files[0].1.ends_with("\n10.64.0.2\tweb\n192.0.2.9\tdb\tdb.old\nbad\tx\n"), "{}", files[0].1);
         assert_eq!(files[1].1, "web\n");
-        let (own, ip): (IpAddr, IpAddr) = ([10, 64, 0, 2].into(), [192, 0, 2, 9].into());
+        let own: IpAddr = [10, 64, 0, 2].into();
+        let ip: IpAddr = [192, 0, 2, 9].into();
         assert_eq!(host_names(&pod, own.into()), [("db".to_owned(), ip), ("db.old".to_owned(), ip)]);
     }
 
@@ -156,7 +157,8 @@ mod tests {
         ] {
             let mut pod = json!({"metadata": {"name": "web", "namespace": "team"}, "spec": {"containers": []}});
             pod["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
-            let (pod, ip): (Pod, IpAddr) = (serde_json::from_value(pod).unwrap(), [10, 64, 0, 2].into());
+            let pod: Pod = serde_json::from_value(pod).unwrap();
+            let ip: IpAddr = [10, 64, 0, 2].into();
             let files = own_files(&pod, &container(json!({})), ip.into());
             assert_eq!(files[0].1.lines().last(), Some(line.as_str()), "{spec}");
             assert_eq!(files[1].1, format!("{hostname}\n"), "{spec}");

@@ -396,7 +396,8 @@ impl PodRun {
         let deadline = self.active_since + u64::try_from(seconds).unwrap_or(0).saturating_mul(1000);
         if self.due(Some(deadline), now) {
             let message = "Pod was active on the node longer than the specified deadline";
-            let (message_of, grace_ms) = (Cow::Borrowed(message), None);
+            let message_of = Cow::Borrowed(message);
+            let grace_ms = None;
             let failure = Failure { reason: "DeadlineExceeded", message: message_of, grace_ms, disrupted: false };
             self.failure = Some(failure);
             self.event(now, None, EventKind::Normal, "DeadlineExceeded", message.to_owned(), out);
@@ -438,7 +439,8 @@ impl PodRun {
         }
         self.continue_halting(now, out);
         self.evaluate_problems(now);
-        let (pod, mut may_start) = (self.pod.clone(), true);
+        let pod = self.pod.clone();
+        let mut may_start = true;
         for at in 0..self.containers.len() {
             // An init container waits for those before it, a main one for all of them. What ended well stays. Who was
             // added to look into the pod waits for nobody: it may be stuck.
@@ -482,7 +484,9 @@ impl PodRun {
             if held || !self.due(Some(due), now) {
                 continue;
             }
-            let (reference, attempt, pod) = (self.container_ref(at), self.containers[at].attempt, self.pod.clone());
+            let reference = self.container_ref(at);
+            let attempt = self.containers[at].attempt;
+            let pod = self.pod.clone();
             let probe = &mut self.containers[at].probes[i];
             probe.ask(now);
             out.push(Out::Probe {
@@ -817,7 +821,8 @@ impl PodRun {
             return;
         }
         let id = format!("{}_{}({})", reference.name, reference.namespace, reference.uid);
-        let (name, seconds) = (&container.name, short_duration(wait));
+        let name = &container.name;
+        let seconds = short_duration(wait);
         container.step = ContainerStep::Idle { until: Some(now + wait) };
         container.waiting = WaitingReason {
             reason: "CrashLoopBackOff",
@@ -841,15 +846,19 @@ impl PodRun {
         if container.attempt != Some(attempt) {
             return;
         }
-        let (was_ready, was_started) = (container.ready(), container.started());
+        let was_ready = container.ready();
+        let was_started = container.started();
         let Some(probe) = container.probes.iter_mut().find(|p| p.kind == kind) else { return };
         let warning = match &outcome {
             ProbeOutcome::Warning(why) => Some(format!("{} probe warning: {why}", kind.title())),
             _ => None,
         };
         let finding = probe.answer(now, outcome);
-        let (failed, own_grace) = (probe.failed(), probe.probe.termination_grace_period_seconds);
-        let (ready, started, name) = (container.ready(), container.started(), container.name.clone());
+        let failed = probe.failed();
+        let own_grace = probe.probe.termination_grace_period_seconds;
+        let ready = container.ready();
+        let started = container.started();
+        let name = container.name.clone();
         if let ProbeFinding::Failed(why) = finding {
             let message = format!("{} probe failed: {why}", kind.title());
             self.event(now, Some(at), EventKind::Warning, "Unhealthy", message, out);

@@ -189,7 +189,9 @@ mod tests {
         let probe = || Probe { period_seconds: Some(10), failure_threshold: Some(2), ..Probe::default() };
         // How long an answer takes, and when failures are counted.
         for (answer_ms, counted_ms) in [(0, [1_000, 11_000]), (5_000, [5_000, 15_060])] {
-            let (mut p, start, mut counted) = (run(ProbeKind::Startup, probe()), Time::from_secs(100), Vec::new());
+            let mut p = run(ProbeKind::Startup, probe());
+            let start = Time::from_secs(100);
+            let mut counted = Vec::new();
             while !p.failed() {
                 let asked = p.due().unwrap();
                 assert!(asked.ms_since(start) < 60_000, "the probe never fails");

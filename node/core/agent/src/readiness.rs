@@ -30,7 +30,8 @@ pub fn correct<'a, 'v>(
 ) -> Cow<'a, Tree> {
     let mut result = Cow::Borrowed(slice);
     for (at, endpoint) in meta::list(slice, "endpoints").iter().enumerate() {
-        let (node, conditions) = (meta::text(endpoint, "nodeName"), &endpoint["conditions"]);
+        let node = meta::text(endpoint, "nodeName");
+        let conditions = &endpoint["conditions"];
         let address = || endpoint["addresses"][0].as_str()?.parse::<IpAddr>().ok();
         if let Some(pod) = view_of(node).and_then(|view| view.get(&address()?))
             && pod.ready != conditions["ready"].as_bool().unwrap_or(true)

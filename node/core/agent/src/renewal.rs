@@ -96,7 +96,8 @@ mod tests {
 
     #[test]
     fn a_new_refusal_ends_the_rest_after_a_renewal_but_not_the_delay_after_failures() {
-        let (mut plan, now) = (RenewalPlan::default(), day(100));
+        let mut plan = RenewalPlan::default();
+        let now = day(100);
         plan.renewed(now, &facts());
         plan.newly_refused(now);
         assert_eq!(plan.wait_ms(now, &facts(), true), 5_000);
@@ -107,7 +108,8 @@ mod tests {
 
     #[test]
     fn attempts_grow_apart_and_a_wrong_clock_does_not_make_a_loop() {
-        let (mut plan, mut now) = (RenewalPlan::default(), day(160));
+        let mut plan = RenewalPlan::default();
+        let mut now = day(160);
         let mut waits = Vec::new();
         for _ in 0..12 {
             plan.failed(now);

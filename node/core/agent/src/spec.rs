@@ -240,7 +240,8 @@ mod tests {
         }))
         .unwrap();
         let spec = container_spec(&pod, &container, 3, Arc::default(), Default::default());
-        let (memory_request, memory_limit) = (Some(16 << 20), Some(64 << 20));
+        let memory_request = Some(16 << 20);
+        let memory_limit = Some(64 << 20);
         let bounds = Bounds { memory_request, memory_limit, cpu_request_m: Some(100), cpu_limit_m: Some(250) };
         assert_eq!(spec.bounds, bounds);
         assert_eq!(spec.pod_limits, PodLimits::default());

@@ -33,7 +33,8 @@ impl VolumeHealth {
 /// As a kubelet tells what a CSI driver says of a volume's health.
 fn event(at: Time, pod: &PodUse, volume: &str, capacity: u64) -> PodEvent {
     let meta = &pod.pod.metadata;
-    let (namespace, name) = (meta.namespace.clone().unwrap_or_default(), meta.name.clone().unwrap_or_default());
+    let namespace = meta.namespace.clone().unwrap_or_default();
+    let name = meta.name.clone().unwrap_or_default();
     PodEvent {
         pod: PodRef { namespace, name, uid: pod.uid() },
         field: String::new(),

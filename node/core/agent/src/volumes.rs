@@ -337,7 +337,8 @@ fn projected(
     source: &ProjectedVolumeSource,
     files: &mut Files<'_, '_>,
 ) -> Result<(), VolumeFault> {
-    let (mode, volume) = (source.default_mode, files.volume);
+    let mode = source.default_mode;
+    let volume = files.volume;
     let missing = |why| VolumeFault::NoCredential { volume: volume.to_owned(), why };
     for source in source.sources.iter().flatten() {
         if let Some(s) = &source.config_map {
@@ -417,7 +418,8 @@ impl Files<'_, '_> {
                 Some(bytes) => self.put(&item.path, bytes, item.mode.or(wanted.mode))?,
                 None if wanted.optional => {}
                 None => {
-                    let (volume, key) = (self.volume.to_owned(), item.key.clone());
+                    let volume = self.volume.to_owned();
+                    let key = item.key.clone();
                     return Err(VolumeFault::NoKey { volume, kind: wanted.kind, key });
                 }
             }

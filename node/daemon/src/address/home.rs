@@ -129,7 +129,8 @@ mod tests {
     fn ports_move_only_within_their_interface_or_from_a_modem_to_a_lan() {
         let lan = Home::of(ip("10.0.0.2"), &list("wan=203.0.113.1 lan=10.0.0.2 lan=203.0.113.2"));
         let modem = Home::of(ip("10.9.0.2"), &list("wwan0=10.9.0.2"));
-        let (pinned, unknown) = (Home { is_provisional: false, ..modem.clone() }, Home::of(lan.ip, &[]));
+        let pinned = Home { is_provisional: false, ..modem.clone() };
+        let unknown = Home::of(lan.ip, &[]);
         // The machine's addresses, that of the route, and the new one of the ports.
         for (home, addresses, routed, expected) in [
             (&lan, "wan=203.0.113.1", "203.0.113.1", None),

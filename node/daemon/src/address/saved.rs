@@ -13,15 +13,16 @@ const PORT_FILE: &str = "quic-port";
 const PROVISIONAL: &str = "provisional";
 
 pub(super) fn home(data_dir: &Path) -> Option<Home> {
-    let (ip, line) = (read(data_dir, ADDRESS_FILE)?.parse().ok()?, read(data_dir, INTERFACE_FILE).unwrap_or_default());
+    let ip = read(data_dir, ADDRESS_FILE)?.parse().ok()?;
+    let line = read(data_dir, INTERFACE_FILE).unwrap_or_default();
     let mut words = line.split_whitespace();
     let interface = words.next().map(str::to_owned);
     Some(Home { ip, interface, is_provisional: words.next() == Some(PROVISIONAL), others: Vec::new() })
 }
 
 pub(super) fn save_home(data_dir: &Path, home: &Home) {
-    let (name, mark) =
-        (home.interface.as_deref().unwrap_or_default(), if home.is_provisional { PROVISIONAL } else { "" });
+    let name = home.interface.as_deref().unwrap_or_default();
+    let mark = if home.is_provisional { PROVISIONAL } else { "" };
     save(data_dir, INTERFACE_FILE, format!("{name} {mark}").trim());
     save(data_dir, ADDRESS_FILE, &home.ip.to_string());
 }
@@ -53,7 +54,8 @@ mod tests {
 
     #[test]
     fn a_home_is_read_with_and_without_its_interface() {
-        let (dir, ip) = (tempfile::tempdir().unwrap(), [10, 0, 0, 2].into());
+        let dir = tempfile::tempdir().unwrap();
+        let ip = [10, 0, 0, 2].into();
         std::fs::write(dir.path().join(ADDRESS_FILE), "10.0.0.2\n").unwrap();
         assert_eq!(home(dir.path()), Some(Home::of(ip, &[])));
         for (name, text) in [("wwan0", "wwan0 provisional\n"), ("eth0", "eth0\n")] {

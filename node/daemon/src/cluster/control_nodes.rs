@@ -359,7 +359,8 @@ mod tests {
             let known = Known { joined, remembered: members.clone(), ..Known::default() };
             let mut moves: BTreeMap<(String, String), usize> = BTreeMap::new();
             for node in (0..300).map(|number| NodeName::new(format!("n{number}"))) {
-                let (urls, from) = (known.urls(&node), known.preferred(&node, &members).unwrap());
+                let urls = known.urls(&node);
+                let from = known.preferred(&node, &members).unwrap();
                 let next = urls.iter().position(|url| *url == from).unwrap() + 1;
                 *moves.entry((from, urls[next % urls.len()].clone())).or_default() += 1;
             }

@@ -65,7 +65,8 @@ mod tests {
 
     #[test]
     fn a_dispute_does_not_hide_its_cause() {
-        let (last, at) = (LastDisconnection::default(), Time::from_secs);
+        let last = LastDisconnection::default();
+        let at = Time::from_secs;
         let says = |time: &str, text: &str| {
             assert_eq!(last.suffix(), format!("; last disconnection, noticed at 1970-01-01T00:{time}Z: {text}"));
         };

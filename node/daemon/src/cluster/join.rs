@@ -173,7 +173,8 @@ pub async fn join_with_retry<E: From<JoinError>>(
     name: &str,
     data_dir: &Path,
 ) -> Result<JoinedIdentity, E> {
-    let (mut pause, mut reported) = (Duration::from_millis(250), String::new());
+    let mut pause = Duration::from_millis(250);
+    let mut reported = String::new();
     loop {
         let token = token()?;
         let why = match tokio::time::timeout(ATTEMPT_MAX, join(server, token.as_deref(), name, data_dir)).await {
@@ -299,7 +300,8 @@ async fn ask(server: &str, token: &str, name: &str, data_dir: &Path) -> Result<(
 /// Another name or token gets a new key, so that copies of a disk image do not share one.
 fn pending_key(data_dir: &Path, name: &str, token: &JoinToken) -> Result<String, JoinError> {
     let dir = data_dir.join(DIR);
-    let (path, head) = (dir.join(PENDING_KEY), format!("1 {name} {}\n", token.id));
+    let path = dir.join(PENDING_KEY);
+    let head = format!("1 {name} {}\n", token.id);
     let saved = fs::read_to_string(&path).unwrap_or_default();
     if let Some(key) = saved.strip_prefix(&head).filter(|key| KeyId::of_private_key(key).is_ok()) {
         return Ok(key.to_owned());

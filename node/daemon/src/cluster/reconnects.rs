@@ -21,7 +21,8 @@ pub(crate) async fn report(
     faults: Faults,
 ) {
     while connections.changed().await.is_ok() {
-        let (began, mut _fault) = (Instant::now(), None);
+        let began = Instant::now();
+        let mut _fault = None;
         for ended in 1.. {
             let Some(heartbeat) = site.borrow().as_ref().map(site::heartbeat) else { break };
             let lasting = heartbeat * LASTING_HEARTBEATS;
@@ -60,8 +61,9 @@ mod tests {
             (Some(&profile), 301, 20, false),
             (None, 50, 20, false),
         ] {
-            let (connected, site, faults) =
-                (watch::Sender::new(()), watch::Sender::new(site.cloned()), Faults::default());
+            let connected = watch::Sender::new(());
+            let site = watch::Sender::new(site.cloned());
+            let faults = Faults::default();
             let script = async {
                 for _ in 0..connections {
                     connected.send_replace(());

@@ -314,16 +314,22 @@ impl Registration {
         let Some(mut reach) = stop.or(Reach::begin(self.links.clone())).await else { return };
         let mut since = Since::all(now());
         let mut status_at: Option<tokio::time::Instant> = None;
-        let (mut images, mut offset_ms) = (None, 0);
-        let (began, mut steps, mut is_measured) = (tokio::time::Instant::now(), Steps::default(), false);
+        let mut images = None;
+        let mut offset_ms = 0;
+        let began = tokio::time::Instant::now();
+        let mut steps = Steps::default();
+        let mut is_measured = false;
         let mut backoff = HEARTBEAT_RETRY;
-        let (mut published, mut published_pods) = (*self.quic.borrow(), None);
+        let mut published = *self.quic.borrow();
+        let mut published_pods = None;
         // The links, the profile and the last disconnection at the last successful write.
         let mut written = (0, None, String::new());
-        let (mut fault_changes, mut published_faults) = (self.faults.subscribe(), Vec::<Fault>::new());
+        let mut fault_changes = self.faults.subscribe();
+        let mut published_faults = Vec::<Fault>::new();
         let mut former_standing = StoredNodeState::NotReady;
         // Until the watch agrees with the last status: the time of the next attempt to amend it.
-        let (mut amend_retry, mut amend_at) = (AMEND_RETRY, None::<tokio::time::Instant>);
+        let mut amend_retry = AMEND_RETRY;
+        let mut amend_at = None::<tokio::time::Instant>;
         // The cluster's generation when it last had this Node.
         let mut generation = *self.client.generation().borrow();
         loop {
@@ -541,7 +547,8 @@ impl Registration {
             resources
         };
         let quic = *self.quic.borrow();
-        let (ready, clock) = (ready_words(since.reachable), clock_words(since.skew_ms));
+        let ready = ready_words(since.reachable);
+        let clock = clock_words(since.skew_ms);
         let ready = (ready.0, ready.1 + &self.disconnection.suffix());
         let addresses =
             both_addresses(quic.ip()).iter().map(|ip| json!({"type": "InternalIP", "address": ip.to_string()}));

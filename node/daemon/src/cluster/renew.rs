@@ -71,7 +71,8 @@ impl Renewal {
     /// Renews whenever it is due, until told to stop.
     pub(crate) async fn run(mut self, counters: Arc<Counters>, stop: Stop) {
         // Renewals for another bundle have their own delays: the rest after a renewal must not postpone them.
-        let (mut plan, mut bundle_plan) = (RenewalPlan::default(), RenewalPlan::default());
+        let mut plan = RenewalPlan::default();
+        let mut bundle_plan = RenewalPlan::default();
         let mut was_refused = false;
         loop {
             let facts = match certificate_info_pem(&self.identity.cert_pem) {

@@ -26,7 +26,8 @@ pub(super) fn run() -> u8 {
             return EXIT_USAGE;
         }
     };
-    let (groups, mut files) = (Groups::of_this_process(), OpenFiles::default());
+    let groups = Groups::of_this_process();
+    let mut files = OpenFiles::default();
     if files.measure(&groups).is_some() {
         // The thread starts first, so that it does not inherit the compiler's low priority.
         std::thread::spawn(move || guard_memory(&groups, files));

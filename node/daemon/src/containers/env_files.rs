@@ -42,7 +42,8 @@ fn read_all(
     places: &BTreeMap<String, VolumeDir>,
     wanted: BTreeSet<EnvFile>,
 ) -> Result<BTreeMap<EnvFile, EnvFileContent>, String> {
-    let (mut found, mut bytes) = (BTreeMap::new(), 0);
+    let mut found = BTreeMap::new();
+    let mut bytes = 0;
     for file in wanted {
         let place = places.get(&file.volume).ok_or_else(|| format!("the pod has no volume for {file}"))?;
         match text_of(place, &file) {

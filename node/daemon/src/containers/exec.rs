@@ -269,7 +269,8 @@ mod tests {
 
     #[test]
     fn the_first_word_says_which_program_is_meant() {
-        let (host, below) = ("/host".into(), "".into());
+        let host = "/host".into();
+        let below = "".into();
         let mount =
             Mount { host, below, guest: "/data".to_owned(), read_only: false, volume: None, is_persistent: false };
         let view = ContainerFiles { mounts: vec![mount], ..ContainerFiles::default() };

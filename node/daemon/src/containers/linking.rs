@@ -61,7 +61,8 @@ pub(crate) async fn program(
     let path = dir.join(FILE);
     let turn = LINKING.wait(namespace).await;
     let linking = dhow_tasks::spawn_blocking({
-        let (path, alone) = (path.clone(), alone.clone());
+        let path = path.clone();
+        let alone = alone.clone();
         move || {
             let _turn = turn;
             link(&files, &path, &alone)
@@ -106,7 +107,8 @@ async fn image_of(containers: &Containers, pod: &Pod, at: &ContainerRef, other: 
         return Ok(Image::clone(&image));
     }
     // The container's own pull reports the same warnings.
-    let (image, warn) = (other.image.as_deref().unwrap_or_default(), &|_, _| {});
+    let image = other.image.as_deref().unwrap_or_default();
+    let warn = &|_, _| {};
     let request = PullRequest { image, policy: spec::pull_policy(other), pod, warn };
     match containers.images.pull(&containers.objects, request, std::future::ready(())).await {
         Ok((image, _)) => Ok(image),

@@ -37,7 +37,8 @@ pub(super) fn of(layout: &Layout, pod: &Pod, container: &str, image: &Image) -> 
 }
 
 fn named(layout: &Layout, pod: &Pod, container: &str) -> Option<MqttHome> {
-    let (meta, node) = (&pod.metadata, pod.spec.as_ref()?.node_name.as_deref()?);
+    let meta = &pod.metadata;
+    let node = pod.spec.as_ref()?.node_name.as_deref()?;
     let namespace = meta.namespace.as_deref()?;
     let owner = meta.owner_references.iter().flatten().find(|owner| owner.controller == Some(true));
     // A Pod that keeps its name takes its session to another node.
@@ -60,8 +61,8 @@ pub(super) async fn open(known: &LastKnown, pod: &Pod, mut home: MqttHome, attem
         let unknown = || format!("the MQTT trigger needs the Namespace `{name}`, which the node has not received yet");
         known.object::<Tree>(&format!("namespace//{name}")).ok_or_else(unknown)
     };
-    let (own, settings) =
-        (namespace(pod.metadata.namespace.as_deref().unwrap_or_default())?, namespace(SETTINGS_NAMESPACE)?);
+    let own = namespace(pod.metadata.namespace.as_deref().unwrap_or_default())?;
+    let settings = namespace(SETTINGS_NAMESPACE)?;
     let opened = dhow_tasks::spawn_blocking(move || {
         let failed = |error| format!("checking the owner of `{}` failed: {error}", home.namespace_dir.display());
         claim(&home.namespace_dir, meta::uid(&own)).map_err(failed)?;
@@ -89,7 +90,8 @@ fn client_id(plain: &str, suffix: &str, saved: Option<String>) -> String {
 /// Gives a namespace its directory, and renames that of an earlier one with its name. One without an owner is adopted.
 fn claim(dir: &Path, uid: &str) -> io::Result<()> {
     static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
-    let (_turn, file) = (TURN.lock(), dir.join(UID_FILE));
+    let _turn = TURN.lock();
+    let file = dir.join(UID_FILE);
     let retired = |uid: &str| {
         let uid = component(uid).ok_or_else(|| io::Error::other(format!("`{uid}` is no UID")))?;
         Ok::<_, io::Error>(dir.with_extension(uid))
@@ -127,7 +129,8 @@ pub(super) fn assign(home: &MqttHome, main: &mut ContainerSpec, others: &mut [Co
 
 /// Shows the toolbox the messages that were set aside.
 pub(super) async fn mount(home: MqttHome) -> Option<Mount> {
-    let (host, guest) = (home.set_aside(), MqttHome::SET_ASIDE_PATH.to_owned());
+    let host = home.set_aside();
+    let guest = MqttHome::SET_ASIDE_PATH.to_owned();
     tokio::fs::metadata(&host).await.ok()?;
     Some(Mount { host, below: PathBuf::new(), guest, read_only: false, volume: None, is_persistent: false })
 }
@@ -177,7 +180,8 @@ mod tests {
     #[test]
     fn a_namespace_gets_only_its_own_files_and_those_of_release_0_5() {
         let root = tempfile::tempdir().unwrap();
-        let (dir, message) = (root.path().join("n"), root.path().join("n/message"));
+        let dir = root.path().join("n");
+        let message = root.path().join("n/message");
         create(&dir).unwrap();
         fs::write(&message, "").unwrap();
         for (uid, has_message) in [("a", true), ("a", true), ("b", false), ("a", true), ("b", false)] {

@@ -31,7 +31,8 @@ pub(super) async fn compile(
     }
     if let Some(container) = spec::container(pod, &at.container) {
         // Reading the sources of its variables saves them for a start without a control node.
-        let (namespace, sources) = (pod.metadata.namespace.as_deref().unwrap_or_default(), env::references(container));
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        let sources = env::references(container);
         containers.objects.fetch(namespace, &sources, &containers.mounter.memory).await.map_err(StartFault::Config)?;
     }
     let message = "fetched and compiled, but not run".to_owned();

@@ -127,7 +127,8 @@ pub(super) async fn prepare(
     lease.environment = containers.mounter.memory.reserve(&spec.namespace, bytes).map_err(StartFault::Config)?;
     let logs = containers.layout.logs(&pod, &at.container).ok_or_else(gone)?;
     if attempt > 1 {
-        let (readers, logs) = (containers.logs.readers.clone(), logs.clone());
+        let readers = containers.logs.readers.clone();
+        let logs = logs.clone();
         let pruned = dhow_tasks::spawn_blocking(move || readers.prune_for_restart(&logs, attempt - 1, now()));
         if let Err(err) = pruned.await {
             tracing::error!(%err, "removing logs panicked");
@@ -172,7 +173,8 @@ async fn environment(
     volumes: &Arc<PodVolumes>,
     image: Arc<Image>,
 ) -> Result<Environment, StartFault> {
-    let (container, mounter) = (container_of(pod, at)?, &containers.mounter);
+    let container = container_of(pod, at)?;
+    let mounter = &containers.mounter;
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let objects = env_files::fetch(&containers.objects, mounter, namespace, env::references(container), volumes).await;
     let (objects, sources) = objects.map_err(StartFault::Config)?;
@@ -180,8 +182,10 @@ async fn environment(
     let link_bytes = env::link_bytes(pod, &services);
     let entries = container.env.as_ref().map_or(0, Vec::len) + container.env_from.as_ref().map_or(0, Vec::len);
     let is_small = entries <= SMALL_ENV_ENTRIES && sources.bytes() == 0 && link_bytes <= SMALL_ENV_LINK_BYTES;
-    let (pod, at, location, memory) =
-        (pod.clone(), at.clone(), containers.location.of_pod(ips), mounter.memory.clone());
+    let pod = pod.clone();
+    let at = at.clone();
+    let location = containers.location.of_pod(ips);
+    let memory = mounter.memory.clone();
     let compute = move || {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let links = memory.reserve(namespace, link_bytes)?;
@@ -284,12 +288,15 @@ mod tests {
     /// The start was given up while its files were made.
     #[test]
     fn what_is_made_for_a_pod_that_was_removed_goes() {
-        let (dir, uid) = (tempfile::tempdir().unwrap(), Uid::new("u1"));
+        let dir = tempfile::tempdir().unwrap();
+        let uid = Uid::new("u1");
         let layout = Layout::new(dir.path());
         let place = crate::volumes::VolumeDir::from(layout.volume(&uid, "v").unwrap());
         let volumes = PodVolumes::from(BTreeMap::from([("v".to_owned(), place)]));
         let private = layout.private(&uid, "c", 0).unwrap();
-        let (volume, sub_path, guest) = ("v".to_owned(), String::new(), "/data".to_owned());
+        let volume = "v".to_owned();
+        let sub_path = String::new();
+        let guest = "/data".to_owned();
         let plan =
             volumes::MountPlan { volume, sub_path, guest, read_only: false, frozen: false, is_persistent: false };
         let made = || {

@@ -203,7 +203,8 @@ mod tests {
     /// Asks a pod whose server speaks TLS or does not.
     async fn ask_pod(scheme: &str, serves_tls: bool, path: &str) -> ProbeOutcome {
         let object = Pod::default();
-        let (switch, ip) = (switch(), IpAddr::from([10, 64, 0, 2]));
+        let switch = switch();
+        let ip = IpAddr::from([10, 64, 0, 2]);
         let pod = switch.add_pod(dhow_switch::PodIdentity {
             uid: dhow_types::Uid::new("u"),
             namespace: "default".into(),
@@ -270,7 +271,8 @@ mod tests {
     async fn a_host_may_be_a_name() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let object = Pod::default();
-        let (switch, addr) = (switch(), listener.local_addr().unwrap());
+        let switch = switch();
+        let addr = listener.local_addr().unwrap();
         switch.allow_egress(addr);
         let container: Container = serde_json::from_value(json!({"name": "c"})).unwrap();
         for (host, succeeds) in [("localhost", true), ("App.Localhost", true), ("no such name", false)] {

@@ -74,7 +74,8 @@ pub(crate) async fn pull(
         containers.images.pull(&containers.objects, PullRequest { image, policy, pod: &pod, warn: &warn }, began);
     let pulled = catch_panic(pulled, PullFault::Failed).await;
     let result = pulled.and_then(|(image, pulled)| {
-        let (content, mut image) = (format!("{image:?}"), Arc::new(image));
+        let content = format!("{image:?}");
+        let mut image = Arc::new(image);
         IMAGES.share_by(content.as_bytes(), &mut image);
         let kept = containers.sandboxes.with(&at.uid, |sandbox| sandbox.images.insert(at.container.clone(), image));
         kept.map(|_| pulled).ok_or_else(gone)
@@ -214,7 +215,8 @@ async fn start_container(
         lacks_command: false,
     };
     containers.sandboxes.started(&at.uid, &at.container, running.clone());
-    let (waking, uid) = (Arc::downgrade(&containers.sandboxes), at.uid.clone());
+    let waking = Arc::downgrade(&containers.sandboxes);
+    let uid = at.uid.clone();
     running.container.on_wake(move || waking.upgrade().iter().for_each(|sandboxes| sandboxes.woke(&uid)));
     if !matches!(given_up.try_recv(), Err(TryRecvError::Empty)) {
         running.container.kill();

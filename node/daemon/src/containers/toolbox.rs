@@ -83,8 +83,9 @@ async fn tell(containers: &Containers, at: &ContainerRef, attempt: u32) -> Optio
         .with(&at.uid, |sandbox| (state(sandbox), sandbox.pod.clone(), sandbox.volumes.clone(), sandbox.net.clone()))?;
     let sockets = net.listeners().into_iter().map(|(proto, addr)| format!("{proto}\t{addr}\n").to_lowercase());
     let sockets: String = sockets.collect();
-    let (layout, known, container) =
-        (containers.layout.clone(), containers.sandboxes.disk_of(&at.uid), at.container.clone());
+    let layout = containers.layout.clone();
+    let known = containers.sandboxes.disk_of(&at.uid);
+    let container = at.container.clone();
     let rooms = dhow_tasks::spawn_blocking(move || rooms(&pod, &container, &volumes, &layout, &known));
     let written = async {
         write(&dir, dhow_toolbox::VOLUMES_FILE, rooms.await?).await?;
@@ -107,7 +108,8 @@ async fn tell(containers: &Containers, at: &ContainerRef, attempt: u32) -> Optio
 
 /// By a new name each time: who reads sees the old state or the new one. Nobody misses it after a crash.
 async fn write(dir: &Path, name: &str, text: String) -> io::Result<()> {
-    let (file, new) = (dir.join(name), dir.join("next"));
+    let file = dir.join(name);
+    let new = dir.join("next");
     fs::create_dir_all(dir).await?;
     fs::write(&new, text).await?;
     fs::rename(new, file).await
@@ -117,7 +119,8 @@ fn state(sandbox: &Sandbox) -> String {
     let spec = sandbox.pod.spec.as_ref();
     let all = spec.iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers));
     let lines = all.map(|container| {
-        let (name, image) = (&container.name, container.image.as_deref().unwrap_or_default());
+        let name = &container.name;
+        let image = container.image.as_deref().unwrap_or_default();
         match sandbox.running.get(name.as_str()) {
             Some(running) => {
                 let usage = running.container.usage();
@@ -180,7 +183,8 @@ mod tests {
 
     #[test]
     fn volumes_have_the_room_of_their_bound_or_of_their_disk() {
-        let (dir, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let elsewhere = tempfile::tempdir().unwrap();
         let layout = Layout::new(dir.path());
         let place = |name: &str, root: &Path| (name.to_owned(), VolumeDir::from(root.join(name)));
         let places = [place("fast", dir.path()), place("disk", dir.path()), place("host", elsewhere.path())];
@@ -197,7 +201,8 @@ mod tests {
         .unwrap();
         let text = rooms(&pod, "c", &PodVolumes::from(BTreeMap::from(places)), &layout, &DiskUse::default());
         let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split('\t').collect()).collect();
-        let (size, free) = (1 << 20, (1 << 20) - 4096 - dhow_volume::NAME_BYTES);
+        let size = 1 << 20;
+        let free = (1 << 20) - 4096 - dhow_volume::NAME_BYTES;
         assert_eq!(lines[0], ["/fast", "fast", &size.to_string(), &free.to_string()]);
         assert_eq!((lines.len(), &lines[1][..2]), (2, &["/disk", "disk"][..]), "{text}");
         assert!(lines[1][2].parse::<u64>().unwrap() > size, "the disk's");

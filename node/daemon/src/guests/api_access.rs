@@ -45,7 +45,8 @@ impl AccessFiles {
 
 impl ApiAccess for AccessFiles {
     fn files(&self, pod: &Uid) -> Answer<ApiFiles> {
-        let (files, uid) = (self.clone(), pod.clone());
+        let files = self.clone();
+        let uid = pod.clone();
         Box::pin(async move {
             let credentials = files.credentials.get()?;
             files.flights.get(&uid, || make(&credentials, &uid)).await.map_err(io::Error::other)
@@ -54,7 +55,8 @@ impl ApiAccess for AccessFiles {
 }
 
 async fn make(credentials: &Credentials, uid: &Uid) -> Result<ApiFiles, String> {
-    let (began, mut pause) = (Instant::now(), PAUSE_MIN);
+    let began = Instant::now();
+    let mut pause = PAUSE_MIN;
     loop {
         let (pod, ips, volumes) = credentials
             .sandboxes

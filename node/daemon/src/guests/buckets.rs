@@ -65,12 +65,15 @@ impl Buckets {
 impl ClusterBuckets for Buckets {
     fn charge(&self, pod: &Uid, keys: usize, bytes: usize) -> Duration {
         // What is more is refused, and costs nobody anything.
-        let (keys, bytes) = (keys.min(CHANGES_MAX), bytes.min(CHANGES_BYTES_MAX));
+        let keys = keys.min(CHANGES_MAX);
+        let bytes = bytes.min(CHANGES_BYTES_MAX);
         self.paces.lock().charge(pod, keys, bytes, Instant::now())
     }
 
     fn read(&self, bucket: &BucketId, key: &str) -> Answer<Option<Entry>> {
-        let (client, name, collection) = (self.client.clone(), name(bucket, key), collection(bucket));
+        let client = self.client.clone();
+        let name = name(bucket, key);
+        let collection = collection(bucket);
         self.ask(bucket, async move {
             match client.get(&format!("{collection}/{name}")).await {
                 Ok(map) => entry(&map).map(Some),
@@ -81,8 +84,10 @@ impl ClusterBuckets for Buckets {
     }
 
     fn write(&self, bucket: &BucketId, key: &str, value: Bytes, seen: Option<String>) -> Answer<bool> {
-        let (client, collection) = (self.client.clone(), collection(bucket));
-        let (id, key) = (bucket.clone(), key.to_owned());
+        let client = self.client.clone();
+        let collection = collection(bucket);
+        let id = bucket.clone();
+        let key = key.to_owned();
         self.ask(bucket, async move {
             let name = name(&id, &key);
             let mut map = config_map(&id, &key, &value)?;
@@ -106,9 +111,12 @@ impl ClusterBuckets for Buckets {
     }
 
     fn change(&self, bucket: &BucketId, changes: &[Change]) -> Answer<bool> {
-        let (client, id, changes) = (self.client.clone(), bucket.clone(), changes.to_vec());
+        let client = self.client.clone();
+        let id = bucket.clone();
+        let changes = changes.to_vec();
         self.ask(bucket, async move {
-            let (mut maps, mut bytes) = (Map::new(), 0);
+            let mut maps = Map::new();
+            let mut bytes = 0;
             for (key, value) in &changes {
                 let map = value.as_ref().map_or(Ok(Tree::Null), |value| config_map(&id, key, value))?;
                 maps.insert(name(&id, key), map);

@@ -55,8 +55,8 @@ impl ApiCalls {
 
 impl ClusterApi for ApiCalls {
     fn call(&self, pod: &Uid, kind: &ApiKind, call: ApiCall) -> ApiAnswer {
-        let (caller, request) =
-            (Caller { credentials: self.credentials.clone(), pod: pod.clone() }, Request::new(kind, call));
+        let caller = Caller { credentials: self.credentials.clone(), pod: pod.clone() };
+        let request = Request::new(kind, call);
         let answer = self.turns.take(&caller.namespace(), async move { send(&caller, request?).await });
         Box::pin(async move { answer.await.unwrap_or_else(|err| Err(unavailable(err))) })
     }
@@ -167,7 +167,8 @@ mod tests {
             let status = Status { code, reason: "Reason".to_owned(), message: "no".to_owned(), tree: None };
             ClientError::Api(Box::new(status))
         };
-        let (server, source) = ("s".to_owned(), std::io::ErrorKind::ConnectionRefused.into());
+        let server = "s".to_owned();
+        let source = std::io::ErrorKind::ConnectionRefused.into();
         for (err, code, passes) in [
             (TokenError::Client(ClientError::Connect { server, source }), 503, true),
             (TokenError::Client(refused(403)), 403, false),

@@ -27,7 +27,9 @@ impl RequestLimit {
         namespace: &str,
         work: F,
     ) -> impl Future<Output = Result<T, JoinError>> + Send + use<T, F> {
-        let (namespace, places, mut task) = (namespace.to_owned(), self.places.clone(), JoinSet::new());
+        let namespace = namespace.to_owned();
+        let places = self.places.clone();
+        let mut task = JoinSet::new();
         let in_turn = async move {
             let _place = places.wait(&namespace).await;
             work.await

@@ -202,7 +202,8 @@ fn pod_use(live: &LivePod, disk: Option<&Arc<DiskUse>>, sizes: &BTreeMap<PathBuf
         containers.entry(name.to_string()).or_default().memory = running.container.usage().memory_bytes;
     }
     let files = |FileTotals { bytes, files }: FileTotals| FileUse { bytes, inodes: files };
-    let (mut volumes, mut claims) = (BTreeMap::new(), BTreeMap::new());
+    let mut volumes = BTreeMap::new();
+    let mut claims = BTreeMap::new();
     if let Some(disk) = disk {
         let of = |(name, claim): (&String, &disk_use::ClaimUse)| {
             let capacity = *sizes.get(&live.volumes.places.get(name)?.path())?;

@@ -119,8 +119,10 @@ async fn collect(collector: &Collector) {
 /// of containers that have ended and of deleted Pods. A Site's node also removes the rotated logs of running containers.
 /// `offender` is the namespace that fills the disk, if it is known.
 pub(crate) async fn reclaim(collector: &Collector, last_known: &LastKnown, offender: Option<String>) {
-    let (layout, attempts) = (collector.layout.clone(), collector.sandboxes.attempts());
-    let (retained, readers) = (collector.logs.retained.clone(), collector.logs.readers.clone());
+    let layout = collector.layout.clone();
+    let attempts = collector.sandboxes.attempts();
+    let retained = collector.logs.retained.clone();
+    let readers = collector.logs.readers.clone();
     let is_in_site = last_known.is_in_site();
     let pruned = dhow_tasks::spawn_blocking(move || {
         retained.relieve_pressure(offender.as_deref());
@@ -148,7 +150,8 @@ async fn free(collector: &Collector, thresholds: Thresholds) -> Option<(Disk, u6
     let store = collector.images.store();
     let in_use = collector.needed()?;
     in_use.iter().for_each(|digest| store.touch(digest));
-    let (listing, engine) = (store.clone(), collector.engine.clone());
+    let listing = store.clone();
+    let engine = collector.engine.clone();
     let found = dhow_tasks::spawn_blocking(move || {
         // A threshold of 0 means that Pods would have to leave otherwise.
         listing.downloads().prune(if thresholds.high_percent == 0 { 0 } else { dhow_image::IMAGE_BYTES_MAX });

@@ -24,14 +24,16 @@ pub(crate) struct BuiltIn {
 impl BuiltIn {
     /// The toolbox, to be kept in this directory.
     pub(crate) fn toolbox(dir: &Path) -> Self {
-        let (file, image) = (dir.join("toolbox.wasm"), OnceCell::new());
+        let file = dir.join("toolbox.wasm");
+        let image = OnceCell::new();
         let wasm = if BUILT.toolbox { Some(dhow_toolbox::wasm as _) } else { None };
         Self { name: dhow_toolbox::IMAGE, wasm, digest: dhow_toolbox::digest, file, image }
     }
 
     /// The static file server, to be kept in this directory.
     pub(crate) fn static_server(dir: &Path) -> Self {
-        let (file, image) = (dir.join("static.wasm"), OnceCell::new());
+        let file = dir.join("static.wasm");
+        let image = OnceCell::new();
         Self { name: static_server::IMAGE, wasm: Some(static_server::wasm), digest: static_server::digest, file, image }
     }
 

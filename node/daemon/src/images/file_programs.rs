@@ -130,7 +130,8 @@ impl FilePrograms {
         if owner.has_exited() {
             return Err(io::Error::other("the container has exited").into());
         }
-        let (account, to) = (owner.account.clone(), dir.clone());
+        let account = owner.account.clone();
+        let to = dir.clone();
         let copied = self.blocking(pod, move || {
             let began = thread_cpu_time();
             let copied = copy(&*file, &to, &allowed);
@@ -142,7 +143,8 @@ impl FilePrograms {
         let digest = self.register(digest);
         let program = load(digest.clone()).await.map_err(FileError::Load)?;
         owner.kept.lock().retain(|kept| kept.digest != digest);
-        let (engine, code) = (self.engine.clone(), OwnedFile(dir.join(format!("{digest}.code"))));
+        let engine = self.engine.clone();
+        let code = OwnedFile(dir.join(format!("{digest}.code")));
         let kept = self.blocking(pod, move || {
             if let Err(err) = engine.hard_link_code(&digest, &code.0) {
                 tracing::warn!(%err, "counting compiled code as a container's storage failed");
@@ -219,7 +221,8 @@ impl Drop for OwnedFile {
 }
 
 fn open(file: &FindFile) -> io::Result<(File, Version)> {
-    let (file, mut magic) = (File::open(file()?.path())?, [0; 4]);
+    let file = File::open(file()?.path())?;
+    let mut magic = [0; 4];
     if file.read_exact_at(&mut magic, 0).is_err() || magic != *b"\0asm" {
         return Err(io::Error::other("it must be a WebAssembly file"));
     }

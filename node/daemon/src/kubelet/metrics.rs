@@ -388,7 +388,8 @@ pub(crate) struct Network {
 /// What was done for the requests of this node to services.
 fn calls(page: &mut Page, calls: &[(ServiceId, u16, CallsReading)]) {
     let labels = |service: &ServiceId, port: u16| -> Labels {
-        let (namespace, name) = (service.namespace.to_string(), service.name.to_string());
+        let namespace = service.namespace.to_string();
+        let name = service.name.to_string();
         vec![("namespace", namespace), ("service", name), ("port", port.to_string())]
     };
     let mut counter = |name, help, value: fn(&CallsReading) -> u64| {
@@ -523,7 +524,8 @@ mod tests {
         let containers = SmallMap::from_iter([("c\"1".to_owned(), own)]);
         let claims = SmallMap::from_iter([("db".to_owned(), claim)]);
         let disk = DiskUse { containers, claims, ..DiskUse::default() };
-        let (uid, disk) = (Uid::new("u"), Arc::new(disk));
+        let uid = Uid::new("u");
+        let disk = Arc::new(disk);
         let pod = PodReading { uid, pod: Arc::new(pod), traffic, containers: vec![container], disk };
         Reading { at: Time::from_ms(2_000), node, pods: vec![pod] }
     }
@@ -539,7 +541,9 @@ mod tests {
 
     #[test]
     fn pages_name_what_dashboards_know() {
-        let (reading, data_dir, node) = (reading(), Path::new("/"), NodeName::new("n1"));
+        let reading = reading();
+        let data_dir = Path::new("/");
+        let node = NodeName::new("n1");
         let name = |name: &str| ("shop".to_owned(), name.to_owned());
         let edge = EdgeReading {
             source: name("web"),

@@ -76,7 +76,8 @@ pub(super) fn metrics_page(
     which: &[&str],
     headers: &header::HeaderMap,
 ) -> Result<Response<Body>, Refusal> {
-    let (reading, data_dir) = (usage::read(&reports.meters), reports.layout.root());
+    let reading = usage::read(&reports.meters);
+    let data_dir = reports.layout.root();
     let page = match which {
         [] => {
             let mut page = metrics::agent(&reports.node, &reading, data_dir, &network(reports), &reports.counters);

@@ -92,7 +92,8 @@ pub(crate) async fn exec(
         tty: wanted.tty,
     };
     let (reader, writer) = tokio::io::split(Box::pin(stream));
-    let (mut reader, client) = (BufReader::new(reader), Client::new(wanted.clone(), writer));
+    let mut reader = BufReader::new(reader);
+    let client = Client::new(wanted.clone(), writer);
     let env = if wanted.tty { terminal(&mut reader).await? } else { Vec::new() };
     let command = Command { words: wanted.command, io, env };
     let StartedCommand { container, is_toolbox, substitution } = match exec::start(containers, at, pod, command).await {
@@ -103,7 +104,8 @@ pub(crate) async fn exec(
         if let Some(substitution) = substitution {
             client.pass_on(Channel::Stderr, format!("dhow: {substitution}\n").as_bytes()).await?;
         }
-        let (out, err) = (client.pass_on(Channel::Stdout, stdout), client.pass_on(Channel::Stderr, stderr));
+        let out = client.pass_on(Channel::Stdout, stdout);
+        let err = client.pass_on(Channel::Stderr, stderr);
         let (out, err, exit) = tokio::join!(out, err, container.0.wait());
         out.and(err).map(|()| exit)
     };
@@ -169,7 +171,8 @@ pub(crate) async fn attach(
     let client = Client::new(wanted, writer);
     let ended = async {
         let attached = container.attach(Box::new(guest_stdout), Box::new(guest_stderr));
-        let (out, err) = (client.pass_on(Channel::Stdout, stdout), client.pass_on(Channel::Stderr, stderr));
+        let out = client.pass_on(Channel::Stdout, stdout);
+        let err = client.pass_on(Channel::Stderr, stderr);
         let (attached, out, err) = tokio::join!(attached, out, err);
         out.and(err)?;
         Ok::<_, io::Error>(match attached {
@@ -376,7 +379,8 @@ mod tests {
     async fn a_command_without_a_terminal_may_finish_after_its_client_disconnects() {
         for (query, expected) in [("stdin=true", FINISH_TIMEOUT), ("stdin=true&tty=true", Duration::ZERO)] {
             let (mut guest, stdin) = duplex(1024);
-            let (client, mut sent) = (Client::new(wanted(query), Vec::new()), Vec::new());
+            let client = Client::new(wanted(query), Vec::new());
+            let mut sent = Vec::new();
             write_frame(&mut sent, Channel::Stdin, b"one\n").await.unwrap();
             let began = tokio::time::Instant::now();
             let read = async {
@@ -452,7 +456,8 @@ mod tests {
         drop(program);
         client.pass_on(Channel::Stderr, err).await.unwrap();
         let written = client.writer.into_inner();
-        let (mut reader, mut screen) = (written.as_slice(), String::new());
+        let mut reader = written.as_slice();
+        let mut screen = String::new();
         while let Some((channel, bytes)) = read_frame(&mut reader).await.unwrap() {
             assert_eq!(channel, Channel::Stdout);
             screen.push_str(std::str::from_utf8(&bytes).unwrap());

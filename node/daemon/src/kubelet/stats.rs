@@ -130,7 +130,8 @@ fn node_stats(name: &NodeName, node: &NodeReading, at: Time, extent: SummaryScop
         stats.insert("cpu".to_owned(), json!(cpu(&at.to_rfc3339(), node.rate, cpu_ns)));
     }
     if let Some(memory) = node.memory {
-        let (available, used) = (memory.available, memory.used());
+        let available = memory.available;
+        let used = memory.used();
         // In a control group, the node is only a part of the host.
         let resident = host::anonymous_memory().map_or(used, |bytes| bytes.min(used));
         stats.insert(
@@ -153,7 +154,8 @@ fn pod_stats<'a>(pod: &'a PodReading, reading: &Reading, time: &'a str, extent: 
     let fs = reading.node.file_system;
     let mut stats = Map::new();
     if extent == SummaryScope::All {
-        let (rx, tx) = (pod.traffic.rx_bytes, pod.traffic.tx_bytes);
+        let rx = pod.traffic.rx_bytes;
+        let tx = pod.traffic.tx_bytes;
         let interface = json!({"name": "eth0", "rxBytes": rx, "rxErrors": 0, "txBytes": tx, "txErrors": 0});
         let mut network = json!({"time": at.to_rfc3339(), "interfaces": [interface]});
         if let (Value::Object(network), Value::Object(interface)) = (&mut network, interface) {

@@ -196,7 +196,8 @@ impl Line {
     }
 
     fn edit(&mut self, edit: Edit, keys: Keys, echo: &mut Vec<u8>) {
-        let (at, end) = (self.at, self.text.len());
+        let at = self.at;
+        let end = self.text.len();
         match edit {
             Edit::Left => self.go(self.before(at), echo),
             Edit::Right => self.go(self.after(at), echo),
@@ -269,7 +270,8 @@ impl Line {
             self.new.clone_from(&before);
         }
         self.back = back;
-        let (old, new) = (columns(&before), columns(&self.text));
+        let old = columns(&before);
+        let new = columns(&self.text);
         self::back(old, echo);
         echo.extend(&self.text);
         echo.extend(std::iter::repeat_n(b' ', old.saturating_sub(new)));
@@ -400,7 +402,8 @@ mod tests {
 
     #[test]
     fn lines_can_be_had_again() {
-        let (up, down) = ("\x1b[A", "\x1b[B");
+        let up = "\x1b[A";
+        let down = "\x1b[B";
         for (typed, lines) in [
             (format!("one\rtwo\r{up}\r"), "one\ntwo\ntwo\n"),
             (format!("one\rtwo\r{up}{up}{up}!\r{up}\r"), "one\ntwo\none!\none!\n"),

@@ -58,7 +58,8 @@ impl LastKnown {
     ) {
         let count = links.clone();
         let wait = async {
-            let (is_linked, is_registered) = (|| *count.borrow() > 0, || self.contact.borrow().registered);
+            let is_linked = || *count.borrow() > 0;
+            let is_registered = || self.contact.borrow().registered;
             let is_edge = self.is_edge();
             sleep(CONTACT_WAIT).await;
             if !is_edge || is_linked() || is_registered() {

@@ -89,7 +89,8 @@ impl Position {
     }
 
     fn write(&mut self, to: &mut impl Write, key: &str, value: &str) -> io::Result<Option<Entry>> {
-        let (entry, line) = (self.entry(key, value), format!("{key}\t{value}\n"));
+        let entry = self.entry(key, value);
+        let line = format!("{key}\t{value}\n");
         self.advance(line.as_bytes());
         to.write_all(line.as_bytes()).map(|()| entry)
     }
@@ -184,7 +185,9 @@ impl Journal {
     }
 
     fn append(&self, batch: Batch) -> io::Result<()> {
-        let (mut end, mut bytes, mut lines) = (self.view.read().index.end, Vec::new(), Vec::new());
+        let mut end = self.view.read().index.end;
+        let mut bytes = Vec::new();
+        let mut lines = Vec::new();
         for (key, value) in batch {
             let entry = end.write(&mut bytes, &key, &value.unwrap_or_default())?;
             lines.push((key, entry));
@@ -202,7 +205,8 @@ impl Journal {
     /// Replaces both copies, value by value: they can be tens of megabytes.
     fn rewrite(&self, batch: &Batch) -> io::Result<()> {
         let mut file = BufWriter::new(NewFile::create(&self.paths[0], Access::Private)?);
-        let (mut index, view) = (Index::default(), self.view.read());
+        let mut index = Index::default();
+        let view = self.view.read();
         index.end.write(&mut file, FORMAT, VERSION)?;
         let mut add = |key: &str, value: &str| {
             let entry = index.end.write(&mut file, key, value)?;
@@ -219,7 +223,8 @@ impl Journal {
         index.end.write(&mut file, COMMIT, &index.end.checksum())?;
         file.into_inner()?.commit()?;
 
-        let (mut first, mut copy) = (File::open(&self.paths[0])?, NewFile::create(&self.paths[1], Access::Private)?);
+        let mut first = File::open(&self.paths[0])?;
+        let mut copy = NewFile::create(&self.paths[1], Access::Private)?;
         io::copy(&mut first, &mut copy)?;
         copy.commit()?;
         let files = [Some(first), Some(File::open(&self.paths[1])?)];
@@ -239,9 +244,13 @@ pub(super) fn with_prefix<'a, V>(
 
 /// Indexes the committed batches of a copy.
 fn scan(file: &File) -> io::Result<(Condition, Index)> {
-    let (mut reader, mut line) = (BufReader::new(file), Vec::new());
-    let (mut index, mut at, mut lines) = (Index::default(), Position::default(), Vec::new());
-    let (mut may_be_format_1, mut has_bad_commit) = (true, false);
+    let mut reader = BufReader::new(file);
+    let mut line = Vec::new();
+    let mut index = Index::default();
+    let mut at = Position::default();
+    let mut lines = Vec::new();
+    let mut may_be_format_1 = true;
+    let mut has_bad_commit = false;
     let unusable = || Ok((Condition::Unusable, Index::default()));
     while reader.read_until(b'\n', &mut line)? > 0 {
         // A power cut damages only the last batch. Earlier damage would bring back a state of any age.

@@ -36,7 +36,8 @@ impl KeepSecrets {
 
     /// Reads or generates the key, and removes the node's own if it is no longer used. Blocks.
     pub(super) fn load(&self, data_dir: &Path) -> io::Result<Option<SealKey>> {
-        let (path, own) = (self.path(data_dir), data_dir.join(OWN_FILE));
+        let path = self.path(data_dir);
+        let own = data_dir.join(OWN_FILE);
         let key = match self {
             Self::No => None,
             Self::KeyFile(_) => Some(read(&path)?),

@@ -75,7 +75,8 @@ impl Exporter {
         let LogExport { collector, buffer_bytes } = config;
         let (store, saved) = Store::open(&layout.log_export(), tasks.duties().clone());
         let backlog = Backlog::open(layout.clone(), buffer_bytes, saved, find_pod);
-        let (counters, backlog) = (backlog.counters.clone(), Mutex::new(backlog));
+        let counters = backlog.counters.clone();
+        let backlog = Mutex::new(backlog);
         store.save(&backlog);
         let exporter =
             Arc::new(Self { followed: Mutex::default(), backlog, store, counters, has_records: Notify::new() });
@@ -206,7 +207,8 @@ impl Exporter {
 
     /// Sends one batch, and retries it for as long as the collector is unavailable. Returns whether there was one.
     async fn send_batch(self: &Arc<Self>, collector: &mut Collector, node: &NodeName) -> bool {
-        let (node, common) = (node.clone(), collector.settings().attributes.clone());
+        let node = node.clone();
+        let common = collector.settings().attributes.clone();
         let request = self.blocking(move |exporter| {
             let batch = exporter.backlog.lock().take();
             let records: u64 = batch.iter().map(|chunk| chunk.records).sum();

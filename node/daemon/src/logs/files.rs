@@ -27,9 +27,12 @@ pub(super) struct LogName<'a> {
 impl<'a> LogName<'a> {
     pub(super) fn parse(name: &'a str) -> Option<Self> {
         let mut fields = name.splitn(4, '_');
-        let (namespace, pod, uid, mut rest) =
-            (fields.next()?, fields.next()?, fields.next()?, fields.next()?.splitn(3, '.'));
-        let (container, attempt) = (rest.next()?, rest.next()?.parse().ok()?);
+        let namespace = fields.next()?;
+        let pod = fields.next()?;
+        let uid = fields.next()?;
+        let mut rest = fields.next()?.splitn(3, '.');
+        let container = rest.next()?;
+        let attempt = rest.next()?.parse().ok()?;
         let rotation = match rest.next()? {
             "log" => 0,
             extension => extension.strip_prefix("log.")?.parse().ok()?,
@@ -59,7 +62,9 @@ impl LogFile {
         let name = LogName::parse(path.file_name()?.to_str()?);
         let LogName { uid, container, attempt, rotation, .. } = name.filter(|name| is_wanted(name.uid))?;
         let metadata = fs::metadata(&path).ok()?;
-        let (uid, container, modified) = (uid.to_owned(), container.to_owned(), Time::from_secs(metadata.mtime()));
+        let uid = uid.to_owned();
+        let container = container.to_owned();
+        let modified = Time::from_secs(metadata.mtime());
         Some(Self { path, uid, container, attempt, rotation, bytes: metadata.len(), modified, inode: metadata.ino() })
     }
 

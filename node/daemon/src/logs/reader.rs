@@ -133,7 +133,8 @@ struct Younger {
 /// The last lines of a log, and of those the last bytes.
 pub(crate) async fn end_of(path: &Path, lines: u64, bytes_max: usize) -> io::Result<String> {
     let options = LogOptions { tail_lines: Some(lines), ..LogOptions::default() };
-    let (mut reader, mut text) = (LogReader::open(path, options)?, Vec::new());
+    let mut reader = LogReader::open(path, options)?;
+    let mut text = Vec::new();
     while let Some((bytes, next)) = reader.next(|| false).await? {
         text.extend_from_slice(&bytes);
         text.drain(..text.len().saturating_sub(bytes_max));
@@ -336,7 +337,8 @@ pub(crate) fn files_of(path: &Path) -> io::Result<Vec<File>> {
 }
 
 fn look_for_files(path: &Path) -> io::Result<Vec<File>> {
-    let (dir, name) = (path.parent().unwrap_or(path), path.file_name().unwrap_or_default().to_string_lossy());
+    let dir = path.parent().unwrap_or(path);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
     let Some(entries) = if_found(std::fs::read_dir(dir))? else { return Ok(Vec::new()) };
     let number = |file: &str| file.strip_prefix(&*name)?.strip_prefix('.')?.parse::<u32>().ok();
     let mut numbers: Vec<_> = entries.flatten().filter_map(|entry| number(entry.file_name().to_str()?)).collect();
@@ -480,7 +482,8 @@ mod tests {
         let write = |number: u32| fs::write(&path, line(1, "F", &number.to_string())).unwrap();
         write(1);
         let mut reader = LogReader::open(&path, LogOptions { follow: true, ..LogOptions::default() }).unwrap();
-        let (mut text, mut last) = (String::new(), 1);
+        let mut text = String::new();
+        let mut last = 1;
         while let Some((bytes, next)) = reader.next(|| false).await.unwrap() {
             text.push_str(std::str::from_utf8(&bytes).unwrap());
             reader = next;
@@ -498,7 +501,8 @@ mod tests {
     #[tokio::test]
     async fn a_follower_reads_files_that_were_created_and_removed_between_two_polls() {
         for earlier in [None, Some("first")] {
-            let (dir, readers) = (tempfile::tempdir().unwrap(), Readers::default());
+            let dir = tempfile::tempdir().unwrap();
+            let readers = Readers::default();
             let path = dir.path().join("shop_web_u1_c.0.log");
             earlier.iter().for_each(|text| fs::write(&path, line(1, "F", text)).unwrap());
             let options = LogOptions { follow: true, ..LogOptions::default() };

@@ -37,7 +37,8 @@ impl Readers {
 
     /// Registers a follower of the log at `path`, for as long as it holds the result.
     pub(crate) fn follow(&self, path: &Path) -> Arc<Handover> {
-        let (handover, mut followers) = (Arc::default(), self.followers.lock());
+        let handover = Arc::default();
+        let mut followers = self.followers.lock();
         followers.retain(|(_, other)| other.strong_count() > 0);
         followers.push((path.to_owned(), Arc::downgrade(&handover)));
         handover

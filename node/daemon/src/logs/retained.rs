@@ -110,8 +110,8 @@ impl Retained {
         // Every log's newest file comes first, and small ones before large ones: a verbose sidecar displaces nothing.
         files.cold_sort_by_key(|file| (file.rotation, file.bytes, Reverse(file.attempt)));
         let metadata = Metadata { version: VERSION, deleted_ms: now.as_ms(), pod: source };
-        let (path, text) =
-            (self.metadata_path(&metadata.pod), serde_json::to_vec(&metadata).expect("it is serializable"));
+        let path = self.metadata_path(&metadata.pod);
+        let text = serde_json::to_vec(&metadata).expect("it is serializable");
         let written =
             DirBuilder::new().recursive(true).mode(0o700).create(&self.dir).and_then(|()| fs::write(&path, &text));
         if let Err(err) = written {
@@ -155,7 +155,8 @@ impl Retained {
     /// Removes all logs, because the node's disk is nearly full. In a hardened cluster, removes only those of the
     /// namespace that fills it, so that no namespace can erase another's.
     pub(crate) fn relieve_pressure(&self, offender: Option<&str>) {
-        let (mut index, is_hardened) = (self.lock(), self.is_hardened.load(Ordering::Relaxed));
+        let mut index = self.lock();
+        let is_hardened = self.is_hardened.load(Ordering::Relaxed);
         let displaced = index.queue.extract(|pod| !is_hardened || offender == Some(pod.source.namespace.as_str()));
         self.displaced.fetch_add(displaced.len() as u64, Ordering::Relaxed);
         self.discard(&mut index, &displaced);

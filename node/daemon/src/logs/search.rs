@@ -158,7 +158,8 @@ impl<'a> Scan<'a> {
                     incomplete = Some(format!("reading the log of Pod {} failed: {err}", source.name))
                 }
                 Err(Halt::Limit) => {
-                    let (seconds, mebibytes) = (TIME_MAX.as_secs(), BYTES_MAX >> 20);
+                    let seconds = TIME_MAX.as_secs();
+                    let mebibytes = BYTES_MAX >> 20;
                     incomplete = Some(format!(
                         "it reached its limit of {seconds} s or {mebibytes} MiB; search fewer Pods or a shorter time"
                     ));
@@ -222,7 +223,8 @@ impl<'a> Scan<'a> {
     /// roughly in time order.
     fn find_end(&mut self, file: &File, length: u64, before: Option<&str>) -> Result<u64, Halt> {
         let Some(before) = before else { return Ok(length) };
-        let (mut low, mut high) = (0, length);
+        let mut low = 0;
+        let mut high = length;
         while high - low > 2 * BLOCK_BYTES {
             let middle = low.midpoint(high);
             let block = self.read(file, middle, middle + BLOCK_BYTES)?;
@@ -333,7 +335,8 @@ mod tests {
             let path = |end: &str| dir.path().join(format!("n_p_u_c.0.{end}"));
             std::fs::rename(path(from), path(to)).unwrap();
         }
-        let (mut lines, mut before) = (Vec::new(), None);
+        let mut lines = Vec::new();
+        let mut before = None;
         loop {
             let page = search(&files, Query { limit: 2500, before, ..Query::default() }, BYTES_MAX);
             before = Some(page.lines[0].id.clone());
@@ -367,7 +370,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let log = format!("{} stdout F line 0\n{} stdout F line 1\n", time_of(0), "x".repeat(30));
         std::fs::write(dir.path().join("n_p_u_c.0.log"), log).unwrap();
-        let (files, cancel) = (files::list(dir.path(), |_| true), CancelOnDrop::default());
+        let files = files::list(dir.path(), |_| true);
+        let cancel = CancelOnDrop::default();
         let cancelled = cancel.0.clone();
         let lines = || search_until(&files, Query { limit: 9, ..Query::default() }, BYTES_MAX, &cancelled).lines;
         assert_lines(&lines(), 0..1);

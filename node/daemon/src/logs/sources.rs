@@ -34,7 +34,8 @@ impl Namespaces {
     }
 
     pub(crate) fn put(&self, namespace: &Tree) {
-        let (name, uid) = (meta::name(namespace), meta::text(namespace, "metadata.uid"));
+        let name = meta::name(namespace);
+        let uid = meta::text(namespace, "metadata.uid");
         let mut by_name = self.by_name.write();
         if by_name.get(name).is_none_or(|known| known.uid != uid) {
             let revision = meta::text(namespace, "metadata.resourceVersion").parse().unwrap_or(u64::MAX);

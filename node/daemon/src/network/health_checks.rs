@@ -40,7 +40,8 @@ pub(crate) async fn serve(switch: Switch, host: IpPair, stop: Stop) {
     let mut open: BTreeMap<(ServiceId, SocketAddr), (JoinSet<()>, PortLease)> = BTreeMap::new();
     loop {
         changes.borrow_and_update();
-        let (checks, host) = (switch.health_checks().into_iter(), switch.current_ips(host));
+        let checks = switch.health_checks().into_iter();
+        let host = switch.current_ips(host);
         let sockets =
             |check: HealthCheck| host.iter().map(move |ip| (check.service.clone(), SocketAddr::new(ip, check.port)));
         let wanted: BTreeSet<_> = checks.flat_map(sockets).collect();
@@ -76,7 +77,8 @@ pub(crate) async fn serve(switch: Switch, host: IpPair, stop: Stop) {
 
 async fn accept(switch: Switch, listener: HostListener, port: (ServiceId, u16)) {
     #[expect(clippy::disallowed_methods, reason = "one for each Service")]
-    let (slots, port) = (Arc::new(Semaphore::new(ASKERS_MAX)), Arc::new(port));
+    let slots = Arc::new(Semaphore::new(ASKERS_MAX));
+    let port = Arc::new(port);
     let mut askers = JoinSet::new();
     while let Ok(slot) = slots.clone().acquire_owned().await {
         while askers.try_join_next().is_some() {}
@@ -84,7 +86,8 @@ async fn accept(switch: Switch, listener: HostListener, port: (ServiceId, u16)) 
             tokio::time::sleep(ACCEPT_REST).await;
             continue;
         };
-        let (switch, port) = (switch.clone(), port.clone());
+        let switch = switch.clone();
+        let port = port.clone();
         askers.spawn(boxed(async move {
             let service = service_fn(move |_: Request<Incoming>| {
                 let mut checks = switch.health_checks().into_iter();

@@ -86,10 +86,12 @@ pub(crate) async fn serve(
     let mut secrets = Secrets::new(ingress.client.clone(), ingress.node.clone(), ingress.last_known.clone());
     let mut selection = ingress.selection.clone();
     let mut opened = proxy.as_ref().map_or_else(|| watch::channel(BTreeMap::new()).1, Proxy::ports);
-    let (mut due, mut note_due) = (None, None);
+    let mut due = None;
+    let mut note_due = None;
     let mut noting = std::pin::pin!(Fuse::terminated());
     let mut told = BTreeMap::new();
-    let (mut web_ports, mut lists) = (WebPorts { held: true }, BTreeSet::new());
+    let mut web_ports = WebPorts { held: true };
+    let mut lists = BTreeSet::new();
     loop {
         let at = |due: Option<Instant>| async move {
             match due {

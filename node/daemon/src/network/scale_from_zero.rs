@@ -73,7 +73,8 @@ impl Call {
 
     async fn tell(&mut self, client: &Client, node: &NodeName) {
         let path = |name| resource_path("", "v1", "events", Some(&self.service.namespace), name);
-        let (count, at) = (self.count + 1, now());
+        let count = self.count + 1;
+        let at = now();
         let told = if self.count == 0 {
             client.create(&path(None), &event(&self.service, &self.name, node, at)).await
         } else {

@@ -139,7 +139,9 @@ fn save(last_known: &LastKnown, claim: &serde_json::Value) {
 }
 
 fn put(last_known: &LastKnown, claim: &serde_json::Value) {
-    let (key, json, saved) = (saved_key(claim), claim.to_string(), last_known.keys(SAVED));
+    let key = saved_key(claim);
+    let json = claim.to_string();
+    let saved = last_known.keys(SAVED);
     if !saved.contains(&key) && saved.len() < SAVED_MAX && json.len() <= SAVED_BYTES_MAX {
         last_known.put_json(key, json);
     }

@@ -79,7 +79,9 @@ pub(crate) async fn start(member: Member, addresses: Addresses, mut config: Sett
     let probes = config
         .ready_address
         .map(|address| own_ports.bind(address).map_err(|source| NodeError::ReadyPort { address, source }));
-    let (metrics_listener, proxy_listener, probes) = (metrics.transpose()?, proxy.transpose()?, probes.transpose()?);
+    let metrics_listener = metrics.transpose()?;
+    let proxy_listener = proxy.transpose()?;
+    let probes = probes.transpose()?;
     let control = ControlPlane::new(&member, &data.layout)?;
     let credentials = LateCredentials::default();
     let store = Store::open(data.layout.images()).map_err(NodeError::Images)?;
@@ -95,7 +97,8 @@ pub(crate) async fn start(member: Member, addresses: Addresses, mut config: Sett
     network.switch.deny_egress(config.deny_egress.clone());
     network.switch.allow_loopback_ports(&config.loopback_ports);
     network.switch.limit_buffers(capacity.allocatable_memory());
-    let (counters, tasks) = (Arc::default(), TaskGroups::new());
+    let counters = Arc::default();
+    let tasks = TaskGroups::new();
     let shares = std::mem::take(&mut config.shares);
     let node = StartUp { member, addresses, config, data, control, network, engine, capacity, counters, tasks };
 
@@ -130,7 +133,8 @@ pub(crate) async fn start(member: Member, addresses: Addresses, mut config: Sett
     let ready = registration.ready.subscribe();
     let revocation = Revocation::start(&registration, node.data.last_known.clone(), &node.tasks.background);
     if let Some(probes) = probes {
-        let (stop, answer) = (node.tasks.serving.stop_token(), probes.answer_probes(ready.clone()));
+        let stop = node.tasks.serving.stop_token();
+        let answer = probes.answer_probes(ready.clone());
         node.tasks.serving.spawn("ready port", async move {
             stop.or(answer).await;
         });
@@ -170,12 +174,14 @@ impl StartUp {
     }
 
     fn start_events(&self) -> Recorder {
-        let (client, node) = (self.control.client.clone(), self.member.name.clone());
+        let client = self.control.client.clone();
+        let node = self.member.name.clone();
         Recorder::start(&self.tasks.background, client, node, self.data.last_known.clone())
     }
 
     fn open_node_ports(&self) -> Option<NodePorts> {
-        let (switch, tasks) = (&self.network.switch, &self.tasks.background);
+        let switch = &self.network.switch;
+        let tasks = &self.tasks.background;
         // Ingresses have the first claim to ports 80 and 443.
         switch.hold_web_ports(self.addresses.node_port_ip.is_some());
         let ips = both_addresses(self.addresses.node_port_ip?);
@@ -230,7 +236,8 @@ impl StartUp {
     /// Keeps the API client on a working control node, and saves what the next start needs to find one.
     fn follow_control_nodes(&self) {
         let ControlPlane { client, nodes, site, .. } = &self.control;
-        let (layout, tasks) = (&self.data.layout, &self.tasks.background);
+        let layout = &self.data.layout;
+        let tasks = &self.tasks.background;
         let stop = || tasks.stop_token();
         let duties = || tasks.duties().clone();
         tasks.spawn("control nodes", nodes.clone().publish(client.clone(), layout.servers(), duties(), stop()));
@@ -246,7 +253,8 @@ impl StartUp {
     }
 
     fn serve_metrics(&self, reports: Arc<Reports>, listener: TcpListener) -> Option<SocketAddr> {
-        let (tasks, address) = (&self.tasks.serving, listener.local_addr().ok());
+        let tasks = &self.tasks.serving;
+        let address = listener.local_addr().ok();
         tasks.spawn("metrics", kubelet::serve_metrics(reports, tasks.clone(), listener, tasks.stop_token()));
         address
     }
@@ -308,7 +316,8 @@ impl StartUp {
             errors: self.counters.proxy_errors(),
             spans: self.config.spans.clone(),
         };
-        let (tasks, hold) = (&self.tasks.ingress, self.network.switch.hold_ports());
+        let tasks = &self.tasks.ingress;
+        let hold = self.network.switch.hold_ports();
         tasks.spawn(
             "ingress",
             ingress::serve(ingress, config, node_ports.map(NodePorts::numbers), hold, tasks.stop_token()),
@@ -317,7 +326,8 @@ impl StartUp {
 
     #[cfg(feature = "replication")]
     fn replicate(&self, storage: Arc<Storage>) {
-        let (fabric, tasks) = (self.network.fabric.clone(), &self.tasks.background);
+        let fabric = self.network.fabric.clone();
+        let tasks = &self.tasks.background;
         tasks.spawn("replication", crate::storage::replication::run(storage, fabric, tasks.stop_token()));
     }
 
@@ -356,7 +366,9 @@ impl Launch {
             Ok(ipam) => ipam,
             Err(err) => return tracing::error!(err = %Chain(&err), "cannot use the node's Pod CIDR"),
         };
-        let (switch, client, node) = (feeder.switch.clone(), feeder.client.clone(), feeder.node.clone());
+        let switch = feeder.switch.clone();
+        let client = feeder.client.clone();
+        let node = feeder.node.clone();
         let (feeds, lists) = feeds::start(feeder, background.stop_token());
         background.spawn("network tables", feeds);
         // A container needs the Service links at its start, and the policies for its first connection.
@@ -379,7 +391,8 @@ impl Launch {
         pod_tasks.spawn("image repair", repairer.run(stop.clone()));
         let stranded = Reporter { containers: pods.containers.clone(), client, node, faults };
         pod_tasks.spawn("stranded messages", stranded.run(stop.clone()));
-        let (saved, sandboxes) = (pods.last_known.clone(), pods.sandboxes.clone());
+        let saved = pods.last_known.clone();
+        let sandboxes = pods.sandboxes.clone();
         let saving = last_known::keep(saved, move || sandboxes.known(), pods.duties.clone(), background.stop_token());
         background.spawn("last known", saving);
         let is_offline = pods.last_known.is_offline();

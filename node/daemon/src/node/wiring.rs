@@ -72,7 +72,8 @@ pub(super) struct StartUp {
 
 impl StartUp {
     pub(super) fn mounter(&self, store: Store, shares: Shares) -> Arc<Mounter> {
-        let (config, client) = (&self.config, &self.control.client);
+        let config = &self.config;
+        let client = &self.control.client;
         let access = ImageAccess::new(config.allow_file_images, config.file_image_dirs.clone());
         let images = Images::new(store, client.clone(), self.engine.clone(), config.registries.clone(), access);
         Arc::new(Mounter {

@@ -21,9 +21,11 @@ pub(crate) async fn write_statuses(
     duties: &Duties,
     news: &[(PodRef, String)],
 ) -> Vec<(PodRef, Written)> {
-    let (mut news, mut told) = (news.iter().peekable(), Vec::new());
+    let mut news = news.iter().peekable();
+    let mut told = Vec::new();
     while news.peek().is_some() {
-        let (mut pods, mut body) = (Vec::new(), String::new());
+        let mut pods = Vec::new();
+        let mut body = String::new();
         while body.len() < STATUSES_BYTES
             && let Some((pod, status)) = news.next()
         {

@@ -20,8 +20,11 @@ pub(crate) fn open(ips: Option<IpPair>, events: &Recorder, pod: &Pod, net: &PodN
     // Not the creation time: a Pod can wait to be scheduled until another object serves the port.
     let since = pod.status.as_ref().and_then(|status| status.start_time).map_or_else(now, |started| started.0);
     let identity = net.identity();
-    let (uid, namespace, name) = (identity.uid.clone(), identity.namespace.clone(), identity.name.clone());
-    let (pod, events) = (PodRef { uid, namespace, name }, events.clone());
+    let uid = identity.uid.clone();
+    let namespace = identity.namespace.clone();
+    let name = identity.name.clone();
+    let pod = PodRef { uid, namespace, name };
+    let events = events.clone();
     let warn = move |reason, message| {
         let kind = EventKind::Warning;
         events.record(PodEvent { pod: pod.clone(), field: String::new(), kind, reason, message, at: now() });

@@ -160,7 +160,9 @@ struct Refresher {
 pub(crate) async fn refresh_volumes(parts: RefreshParts, mut told: mpsc::Receiver<Uid>, stop: Stop) {
     #[expect(clippy::disallowed_methods, reason = "its senders are watches, which have shares")]
     let (news, mut heard) = mpsc::channel(WATCHES_MAX);
-    let (pods, sources, watches) = (BTreeMap::new(), BTreeMap::new(), JoinSet::new());
+    let pods = BTreeMap::new();
+    let sources = BTreeMap::new();
+    let watches = JoinSet::new();
     let mut refresher =
         Refresher { parts, pods, sources, watches, watch_shares: Shares::new(WATCHES_MAX), due: Due::default(), news };
     let mut look = tokio::time::interval(LOOK_EVERY);
@@ -347,7 +349,8 @@ async fn watch(client: Client, source: Source, news: mpsc::Sender<News>, _share:
     let mut changes = client.watch(&path).quiet();
     loop {
         let found = changes.next().await.into_object();
-        let (immutable, gone) = (found.as_ref().is_some_and(is_immutable), found.is_none());
+        let immutable = found.as_ref().is_some_and(is_immutable);
+        let gone = found.is_none();
         if news.send(News { source: source.clone(), immutable, gone }).await.is_err() {
             return;
         }

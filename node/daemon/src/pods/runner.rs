@@ -265,12 +265,14 @@ impl Runner {
     /// Runs until told to stop. Its tasks end with it; what they did stays as it is.
     pub(crate) async fn run(mut self, mut changes: mpsc::Receiver<Event<CompactPod>>, stop: Stop) {
         let mut out = Vec::new();
-        let (mut ranges, mut shutdown) = (self.pods.pod_cidrs.clone(), self.pods.containers.shutdown.subscribe());
+        let mut ranges = self.pods.pod_cidrs.clone();
+        let mut shutdown = self.pods.containers.shutdown.subscribe();
         ranges.mark_changed();
         shutdown.mark_changed();
         let mut is_stopping = false;
         self.pods.drain.send_replace(Drain::Running);
-        let (mut contact, mut ready_at) = (self.pods.last_known.contact(), None::<tokio::time::Instant>);
+        let mut contact = self.pods.last_known.contact();
+        let mut ready_at = None::<tokio::time::Instant>;
         contact.mark_changed();
         self.publish_ready();
         loop {
@@ -419,7 +421,8 @@ impl Runner {
     }
 
     fn publish_allocatable(&mut self) {
-        let (slots, active) = (&self.pods.containers.slots, self.agent.active_pods() as u64);
+        let slots = &self.pods.containers.slots;
+        let active = self.agent.active_pods() as u64;
         self.restarting_until.take_if(|until| slots.used().covers(active) || *until <= Instant::now());
         if !self.listed || self.restarting_until.is_some() || self.pods.containers.shutdown.borrow().is_some() {
             return;
@@ -450,7 +453,8 @@ impl Runner {
         // Found now, before new pods have files, and removed while they start.
         // Pods that ran offline lose their files when they are torn down.
         let known = present.iter().chain(self.agent.pods()).map(|uid| uid.as_str().to_owned()).collect();
-        let (orphans, logs) = (self.pods.layout.orphans(&known), self.pods.logs.clone());
+        let orphans = self.pods.layout.orphans(&known);
+        let logs = self.pods.logs.clone();
         let saved = (logs.retained.is_enabled() && !orphans.is_empty()).then(|| self.pods.last_known.saved());
         self.exits.retain(|uid, _| present.contains(uid));
         self.pods.sandboxes.inherit(&self.pods.layout.pods_with_files() & &present);
@@ -535,7 +539,8 @@ impl Runner {
 
     /// Begins to fulfil a wish; answers it if that is all.
     fn begin(&mut self, wish: Out) -> Option<In> {
-        let (pods, limits) = (self.pods.clone(), self.limits.clone());
+        let pods = self.pods.clone();
+        let limits = self.limits.clone();
         match wish {
             Out::Event(event) => pods.events.record(event),
             Out::SetUp(pod) => {
@@ -544,7 +549,8 @@ impl Runner {
                 self.set_ups.push(pod.spec.as_ref().and_then(|spec| spec.priority).unwrap_or(0), pod);
             }
             Out::Pull { at, image, policy } => {
-                let (answers, given_up) = (self.answers.clone(), self.may_give_up(&at));
+                let answers = self.answers.clone();
+                let given_up = self.may_give_up(&at);
                 return self.work_on(async move {
                     tokio::select! {
                         biased;
@@ -555,7 +561,8 @@ impl Runner {
             }
             Out::Start { at, attempt, pod } => {
                 let request = StartRequest { given_up: self.may_give_up(&at), at, attempt, pod };
-                let (answers, exits) = (self.answers.clone(), self.exited.0.clone());
+                let answers = self.answers.clone();
+                let exits = self.exited.0.clone();
                 self.leave(run_container(pods.containers.clone(), limits.starts.clone(), answers, exits, request));
             }
             Out::Stop { at, attempt, grace_ms, has_failed_probe } => {
@@ -634,7 +641,8 @@ impl Runner {
             && let Ok(permit) = self.limits.tellings.clone().try_acquire_owned()
         {
             let news: Vec<_> = self.news.drain(..self.news.len().min(STATUSES_MAX)).collect();
-            let (pods, answers) = (self.pods.clone(), self.answers.clone());
+            let pods = self.pods.clone();
+            let answers = self.answers.clone();
             let keeper = self.keeper.clone();
             self.leave(async move {
                 let outcomes = api::write_statuses(&pods.client, &pods.duties, &news).await;

@@ -60,8 +60,10 @@ impl SandboxSetUp {
         }
         self.switch.set_workload(uid, workload(&pod));
         let _host_ports = host_ports::open(self.host_port_ips, &self.events, &pod, &net);
-        let (images, running) = (SmallMap::default(), SmallMap::default());
-        let (volumes, hardware) = (Arc::new(volumes), Arc::default());
+        let images = SmallMap::default();
+        let running = SmallMap::default();
+        let volumes = Arc::new(volumes);
+        let hardware = Arc::default();
         let sandbox =
             Sandbox { pod: pod.clone(), ips, net, volumes, _host_ports, hardware, images, running, disk: None };
         self.sandboxes.insert(uid.clone(), sandbox);
@@ -75,7 +77,8 @@ impl SandboxSetUp {
         let found = self.sandboxes.with(&uid, |sandbox| (sandbox.pod.clone(), sandbox.volumes.clone()));
         let Some((pod, volumes)) = found else { return In::Cleared(uid) };
         let dirs: Vec<_> = empty_dir_names(&pod).filter_map(|name| Some(volumes.places.get(name)?.path())).collect();
-        let (layout, readers) = (self.layout.clone(), self.logs.readers.clone());
+        let layout = self.layout.clone();
+        let readers = self.logs.readers.clone();
         let cleared = dhow_tasks::spawn_blocking(move || {
             for dir in dirs {
                 if let Err(err) = if_there(dhow_files::remove_dir_all(&dir)) {

@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn pods_wait_for_room_but_not_for_slow_tasks() {
-        let (mut queue, now) = (SetUpQueue::default(), Instant::now());
+        let mut queue = SetUpQueue::default();
+        let now = Instant::now();
         (0..2 * TASKS_MAX + 10).for_each(|pod| queue.push(0, pod));
         assert_eq!(queue.take(0, true, now).len(), TASKS_MAX);
         assert!(queue.take(TASKS_MAX, true, now).is_empty());

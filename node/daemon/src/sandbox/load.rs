@@ -67,7 +67,8 @@ pub(super) fn has_had_clients(reading: &ClientReading) -> bool {
 
 /// Returns the counters in thousandths of an item or of a second.
 fn counters(reading: &ClientReading) -> [u64; 6] {
-    let (requests, opaque) = (reading.requests, reading.opaque.unwrap_or_default());
+    let requests = reading.requests;
+    let opaque = reading.opaque.unwrap_or_default();
     let milli = |count: u64| count.saturating_mul(1000);
     let failed = reading.outcomes.failed;
     [
@@ -98,8 +99,9 @@ mod tests {
             (EntryPoint::Command, 3, Some(2), 0, (Some(3000), Some(2000))),
         ] {
             let demand = |begun| Demand { begun, busy_us: begun * 1_000_000 };
-            let (requests, opaque, outcomes) =
-                (demand(succeeded), opaque.map(demand), Outcomes { succeeded, failed: 0 });
+            let requests = demand(succeeded);
+            let opaque = opaque.map(demand);
+            let outcomes = Outcomes { succeeded, failed: 0 };
             let now = ClientReading { requests, outcomes, opaque, silent, ..ClientReading::default() };
             let load = ClientSamples::beginning(Time::from_secs(0)).load(Time::from_secs(1), entry, &now);
             let found = (load.requests.map(|it| it.per_s_milli), load.opaque.map(|it| it.at_a_time_milli));

@@ -47,7 +47,8 @@ mod tests {
 
     #[test]
     fn a_success_is_repeated_for_a_while_if_nothing_else_has_happened() {
-        let (at, counts) = (Instant::now(), |self_contained, others| RequestCounts { self_contained, others });
+        let at = Instant::now();
+        let counts = |self_contained, others| RequestCounts { self_contained, others };
         for (kind, now, seconds, expected) in [
             (ProbeKind::Liveness, counts(4, 7), 119, true),
             (ProbeKind::Liveness, counts(4, 7), 120, false),

@@ -204,7 +204,9 @@ impl PodReading {
 
 /// Reads the current usage of the node and all Pods.
 pub(crate) fn read(meters: &UsageMeters) -> Reading {
-    let (at, live, cpu_ns) = (now(), meters.sandboxes.live(), host::cpu_ns());
+    let at = now();
+    let live = meters.sandboxes.live();
+    let cpu_ns = host::cpu_ns();
     let inner = meters.lock().clone();
     let pods = live.into_iter().map(|pod| pod_reading(&inner, pod, at)).collect();
     let rate = inner.node.as_ref().zip(cpu_ns).and_then(|(samples, count)| samples.rate(Sample { at, count }));
@@ -222,7 +224,8 @@ fn pod_reading(inner: &Inner, live: LivePod, at: Time) -> PodReading {
         let mut meter = running.meter.lock().as_deref().cloned().unwrap_or_else(|| Meter::new(&running.container));
         meter.hold_until(inner.sampled);
         let rate = meter.samples.rate(sample);
-        let (entry, clients) = (running.container.entry(), running.container.clients().read());
+        let entry = running.container.entry();
+        let clients = running.container.clients().read();
         let load = match &meter.clients {
             Some(samples) => samples.load(at, entry, &clients),
             None => ClientSamples::beginning(inner.sampled.max(started_at)).load(at, entry, &clients),

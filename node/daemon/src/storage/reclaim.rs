@@ -124,7 +124,8 @@ pub(crate) async fn reclaim_volumes(storage: Arc<Storage>, stop: Stop) {
 
 /// Reports directories that no PersistentVolume names, as after a restore from a backup that is older than they are.
 async fn report_orphans(storage: &Storage) {
-    let (root, copies) = (storage.layout.local_volumes(), storage.layout.volume_copies());
+    let root = storage.layout.local_volumes();
+    let copies = storage.layout.volume_copies();
     let entries = [&root, &copies].into_iter().flat_map(std::fs::read_dir).flatten().flatten();
     let is_known = |entry: &std::fs::DirEntry| {
         entry.file_name().as_encoded_bytes().starts_with(b".")

@@ -159,7 +159,8 @@ impl Drivers {
         match self.handles.get(source.handle).filter(|handle| !handle.view.is_closed()) {
             Some(handle) => _ = handle.view.send_replace(view),
             None if is_needed => {
-                let (is_local, hold_responses) = (source.is_local, source.hold_responses);
+                let is_local = source.is_local;
+                let hold_responses = source.hold_responses;
                 self.start(source.handle.to_owned(), Settings { volume: name, is_local, hold_responses }, view);
             }
             None => {}
@@ -171,15 +172,17 @@ impl Drivers {
             let duty = format!("replicating volume {}", settings.volume);
             return self.storage.duties.note_loss(&duty, format_args!("its handle `{handle}` is invalid"));
         };
+        let (view, views) = watch::channel(view);
         #[expect(clippy::disallowed_methods, reason = "one for each volume")]
-        let ((view, views), (streams, queue)) = (watch::channel(view), mpsc::channel(STREAMS_QUEUED_MAX));
+        let (streams, queue) = mpsc::channel(STREAMS_QUEUED_MAX);
         let context = driver::Context::new(self.storage.clone(), self.fabric.clone(), handle.clone(), settings, paths);
         self.tasks.spawn(boxed(driver::run(context, views, queue, self.stop.clone())));
         self.handles.insert(handle, Handle { view, streams });
     }
 
     fn route(&self, stream: VolumeStream) {
-        let (peer, volume) = (stream.peer.clone(), stream.volume.clone());
+        let peer = stream.peer.clone();
+        let volume = stream.volume.clone();
         if self.handles.get(&volume).is_none_or(|handle| handle.streams.try_send(stream).is_err()) {
             tracing::debug!(%peer, volume, "refused data for a volume that this node does not hold");
         }

@@ -45,7 +45,8 @@ impl Transfers {
 
     /// Serves one session on the upgraded stream of a request.
     pub(crate) fn serve(self: &Arc<Self>, tasks: &Tasks, request: http::Request<Incoming>) {
-        let (transfers, stop) = (self.clone(), tasks.stop_token());
+        let transfers = self.clone();
+        let stop = tasks.stop_token();
         tasks.spawn("volume transfer", async move {
             let session = async {
                 let stream = hyper::upgrade::on(request).await.map_err(io::Error::other)?;
@@ -61,8 +62,9 @@ impl Transfers {
         let (mut incoming, mut outgoing) = tokio::io::split(stream);
         let (_, request) = read_frame(&mut incoming).await?.ok_or(io::ErrorKind::UnexpectedEof)?;
         #[expect(clippy::disallowed_methods, reason = "one for each transfer")]
-        let ((input, received), (output, mut to_send)) =
-            (mpsc::channel(PIECES_QUEUE_MAX), mpsc::channel(PIECES_QUEUE_MAX));
+        let (input, received) = mpsc::channel(PIECES_QUEUE_MAX);
+        #[expect(clippy::disallowed_methods, reason = "one for each transfer")]
+        let (output, mut to_send) = mpsc::channel(PIECES_QUEUE_MAX);
         let (finish, finished) = oneshot::channel();
         // Not one of the runtime's threads, for which a stopping agent would wait. An interrupted copy leaves no trace.
         std::thread::Builder::new().name("volume transfer".to_owned()).spawn(move || {

@@ -88,7 +88,8 @@ struct Refusal {
 pub(crate) async fn report_usage(storage: Arc<Storage>, stop: Stop) {
     let mut meters: BTreeMap<String, Meter> = BTreeMap::new();
     while stop.or(sleep(TICK)).await.is_some() {
-        let (volumes, refused) = (storage.reported.0.lock().clone(), storage.engine.quotas().take_refused());
+        let volumes = storage.reported.0.lock().clone();
+        let refused = storage.engine.quotas().take_refused();
         let out_of_space = storage.engine.volumes().take_out_of_space();
         meters.retain(|name, _| volumes.contains_key(name));
         for (name, volume) in volumes {
@@ -165,7 +166,8 @@ impl Meter {
 }
 
 async fn find_damage(storage: &Storage, dir: PathBuf) -> Option<DamagedFiles> {
-    let (volumes, mut files) = (storage.engine.volumes().clone(), DamagedFiles::default());
+    let volumes = storage.engine.volumes().clone();
+    let mut files = DamagedFiles::default();
     for (path, damage) in dhow_tasks::spawn_blocking(move || volumes.damage(&dir)).await.ok()? {
         let paths = match damage {
             Damage::Database => &mut files.databases,

@@ -50,9 +50,13 @@ pub(super) struct Child {
 impl Child {
     /// Starts `program`, with the variable `role` set to the ID of this process.
     pub(super) fn spawn(program: &Path, role: &str, invocation: &Invocation) -> io::Result<Self> {
-        let ((ours, stdin), (log, stderr)) = (StdStream::pair()?, StdStream::pair()?);
-        let (channel, log, exits) = (Channel::new(ours)?, channel::register(log)?, unix::signal(SignalKind::child())?);
-        let (mut command, mut args) = (Command::new(program), invocation.args.iter().cloned());
+        let (ours, stdin) = StdStream::pair()?;
+        let (log, stderr) = StdStream::pair()?;
+        let channel = Channel::new(ours)?;
+        let log = channel::register(log)?;
+        let exits = unix::signal(SignalKind::child())?;
+        let mut command = Command::new(program);
+        let mut args = invocation.args.iter().cloned();
         command.arg0(args.next().unwrap_or_default()).args(args).env(role, std::process::id().to_string());
         command.envs(invocation.env.iter().cloned());
         command.stdin(OwnedFd::from(stdin)).stderr(OwnedFd::from(stderr)).process_group(0);

@@ -59,9 +59,12 @@ impl Driver {
     async fn follow(&self) {
         let began = Instant::now();
         let now = || Time::from_ms(i64::try_from(began.elapsed().as_millis()).unwrap_or(i64::MAX));
-        let (mut statuses, mut annotations, mut out) = (self.link.status.clone(), self.annotations.clone(), Vec::new());
+        let mut statuses = self.link.status.clone();
+        let mut annotations = self.annotations.clone();
+        let mut out = Vec::new();
         let mut updater = Updater::new(now(), statuses.borrow_and_update().clone(), &mut out);
-        let (mut preparing, mut syncing): (Work<'_>, Work<'_>) = (None, None);
+        let mut preparing: Work<'_> = None;
+        let mut syncing: Work<'_> = None;
         let mut written = String::new();
         loop {
             self.preparation.engine.volumes().set_allows_new_formats(self.link.allows_new_formats());

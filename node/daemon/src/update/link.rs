@@ -62,7 +62,8 @@ impl StarterLink {
         // Start-up may wait for a network interface, which must not count as a hang.
         let starting = Problem::new(Reason::NoContact, "the agent did not finish starting");
         channel.send(&to_json(&Message::Waiting(starting)));
-        let (outbox, tasks) = (Arc::<Outbox>::default(), Tasks::new("starter"));
+        let outbox = Arc::<Outbox>::default();
+        let tasks = Tasks::new("starter");
         tasks.spawn("link", keep(channel, sender, outbox.clone()));
         Ok((Self { status, outbox, _tasks: Some(tasks) }, inherited))
     }

@@ -97,7 +97,9 @@ impl Preparation {
 
     /// Returns the checksum of the stored binary.
     async fn download(&self, version: &Version) -> Result<String, Problem> {
-        let (versions, wanted, engine) = (self.versions.clone(), version.clone(), self.engine.clone());
+        let versions = self.versions.clone();
+        let wanted = version.clone();
+        let engine = self.engine.clone();
         let stored = on_disk(Box::new(move || {
             let stored = versions.verified(&wanted);
             if stored.is_none() {
@@ -117,8 +119,10 @@ impl Preparation {
             self.keys.lock().trusted.values().filter_map(|pem| ReleaseKey::from_pem(pem.as_bytes()).ok()).collect();
         let fetched = release::fetch(&self.store, &self.client, &keys, &build, &self.versions.binary(version)).await;
         let fetched = fetched.map_err(|err| problem_of(&err))?;
-        let (versions, version, keys, sha256) =
-            (self.versions.clone(), version.clone(), self.keys.clone(), fetched.sha256.clone());
+        let versions = self.versions.clone();
+        let version = version.clone();
+        let keys = self.keys.clone();
+        let sha256 = fetched.sha256.clone();
         on_disk(Box::new(move || {
             versions.mark_verified(&version, &fetched.sha256)?;
             // Without the mark, a retry would need a signature by the keys that this retires.
@@ -143,7 +147,8 @@ impl Preparation {
         if room >= needed {
             return Ok(());
         }
-        let (needed, room) = (needed.div_ceil(1 << 20), room >> 20);
+        let needed = needed.div_ceil(1 << 20);
+        let room = room >> 20;
         let message = format!(
             "the disk is too full: an update needs {needed} MiB above the eviction threshold, and has {room} MiB"
         );

@@ -67,7 +67,9 @@ async fn supervise(mut starter: Starter, versions: &Versions, agent: &Invocation
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut child = None::<Child>;
     let mut probe = None::<Child>;
-    let (mut now, mut uptime, mut read_at) = (Time::default(), Duration::ZERO, Instant::now());
+    let mut now = Time::default();
+    let mut uptime = Duration::ZERO;
+    let mut read_at = Instant::now();
     let mut out = Vec::new();
     let mut sockets = systemd::take_sockets();
     let mut is_restarting = false;

@@ -79,7 +79,8 @@ impl Certificates {
         pod: &Pod,
         wishes: BTreeSet<CertificateRequest>,
     ) -> BTreeMap<CertificateRequest, Result<Credential, String>> {
-        let (mut credentials, deadline) = (BTreeMap::new(), Instant::now() + FIRST_WAIT);
+        let mut credentials = BTreeMap::new();
+        let deadline = Instant::now() + FIRST_WAIT;
         for wish in wishes {
             let mut slot = self.slots.lock().get(uid).and_then(|slots| slots.get(&wish)).cloned().unwrap_or_default();
             if slot.is_due() {

@@ -48,7 +48,8 @@ impl MountedClaim {
             let recovered = dhow_engine::RecoveredClaim::of(&volume, self.size_limit).map_err(|_| DiskError::Fenced)?;
             *self.recovered.lock() = Some(recovered);
         }
-        let (host, below) = (volume.dir(), Path::new(&plan.sub_path));
+        let host = volume.dir();
+        let below = Path::new(&plan.sub_path);
         let found = match Found::open(host, below) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Found::open(host, Path::new(""))
                 .and_then(|root| volume.create_dirs(root, below))
@@ -59,7 +60,9 @@ impl MountedClaim {
             io::ErrorKind::CrossesDevices => DiskError::Escapes(plan.sub_path.clone()),
             _ => io_at(below)(error),
         })?;
-        let (guest, read_only, volume) = (plan.guest.clone(), plan.read_only, Some(plan.volume.clone()));
+        let guest = plan.guest.clone();
+        let read_only = plan.read_only;
+        let volume = Some(plan.volume.clone());
         Ok(Mount { host: host.to_owned(), below: below.to_owned(), guest, read_only, volume, is_persistent: true })
     }
 }
@@ -88,7 +91,8 @@ mod tests {
         symlink("missing", dir.path().join("dangling")).unwrap();
         let volumes = Volumes::default();
         let volume = volumes.open_replicated(dir.path(), Replicated::default()).unwrap();
-        let (subscription, claim) = (volume.subscribe().unwrap(), MountedClaim::open(&volumes, dir.path(), None));
+        let subscription = volume.subscribe().unwrap();
+        let claim = MountedClaim::open(&volumes, dir.path(), None);
         for sub_path in ["", "a/b", "a/b", "dangling/c"] {
             let mount = claim.mount(&plan(sub_path, false)).unwrap();
             assert!(mount.host == dir.path() && mount.host.join(mount.below).is_dir(), "{sub_path}");

@@ -65,7 +65,8 @@ async fn enter(gate: Arc<watch::Sender<Gate>>, is_replicated: bool) -> Result<Us
     if is_replicated && !cfg!(feature = "replication") {
         return Err("this agent was built without replicated volumes; use a node with the full binary".to_owned());
     }
-    let (mut changes, deadline) = (gate.subscribe(), tokio::time::Instant::now() + MOUNT_WAIT);
+    let mut changes = gate.subscribe();
+    let deadline = tokio::time::Instant::now() + MOUNT_WAIT;
     loop {
         let mut refusal = None;
         gate.send_if_modified(|gate| {

@@ -41,7 +41,8 @@ pub(crate) fn file_of(dir: &Path) -> PathBuf {
 /// Checks a directory. Records its identity, or that it is missing, if none is known.
 pub(crate) fn check(dir: &Path) -> io::Result<Identity> {
     let _lock = Lock::acquire(dir);
-    let (file, exists) = (file_of(dir), dir.try_exists()?);
+    let file = file_of(dir);
+    let exists = dir.try_exists()?;
     let folder = file.parent().unwrap_or(dir);
     let now = if exists { birth_time_ns(dir).unwrap_or(0) } else { LOST };
     let numbers = std::fs::read_to_string(&file).ok().and_then(|text| decode(&text));
@@ -131,7 +132,8 @@ mod tests {
     #[test]
     fn a_directory_that_appears_after_a_loss_is_not_the_volume_until_it_is_accepted() {
         let root = tempfile::tempdir().unwrap();
-        let (dir, away) = (root.path().join("pvc-1"), root.path().join("away"));
+        let dir = root.path().join("pvc-1");
+        let away = root.path().join("away");
         assert_eq!(check(&dir).unwrap(), Identity::Missing);
         fs::create_dir(&dir).unwrap();
         assert_eq!(check(&dir).unwrap(), Identity::Other);

@@ -30,7 +30,8 @@ mod tests {
     #[test]
     fn what_links_lead_to_stays_and_half_a_removal_is_done_again() {
         let root = tempfile::tempdir().unwrap();
-        let (volume, other) = (root.path().join("v"), root.path().join("other"));
+        let volume = root.path().join("v");
+        let other = root.path().join("other");
         for dir in [&volume, &other, &root.path().join("v.deleted")] {
             std::fs::create_dir(dir).unwrap();
             std::fs::write(dir.join("file"), "x").unwrap();

@@ -157,7 +157,9 @@ pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair)
     }
     let Plan { volumes: plans, lasting, _passing } = Box::pin(plan(mounter, uid, pod, ips)).await?;
     let plans = plans.into_iter().collect::<Result<Vec<_>, _>>()?;
-    let (mut images, mut share_dirs, mut in_shares) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
+    let mut images = BTreeMap::new();
+    let mut share_dirs = BTreeMap::new();
+    let mut in_shares = BTreeMap::new();
     for VolumePlan { name, content } in &plans {
         let failed = |why| format!("MountVolume.SetUp failed for volume \"{name}\" : {why}");
         if let VolumeContent::Shared(volume) = content {
@@ -171,8 +173,11 @@ pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair)
     }
     Box::pin(former::take_over(mounter, pod, &plans)).await?;
     let node = Disk { layout: mounter.layout.clone(), host_paths: mounter.host_paths.clone() };
-    let (uid, unreported, local) = (uid.clone(), local::unreported(&plans), local::volumes(&plans));
-    let (size_limits, registry) = (local::size_limits(&plans), mounter.registry.clone());
+    let uid = uid.clone();
+    let unreported = local::unreported(&plans);
+    let local = local::volumes(&plans);
+    let size_limits = local::size_limits(&plans);
+    let registry = mounter.registry.clone();
     let _uses = Box::pin(mounter.gates.enter(&plans)).await?;
     let volumes = mounter
         .on_disk(namespace(pod), move || {
@@ -236,7 +241,8 @@ pub(crate) async fn make_on_demand(
     let plans = plan(mounter, uid, alone, ips).await?.volumes;
     let VolumePlan { name, content } = plans.into_iter().next().ok_or("the pod has no such volume")??;
     let node = Disk { layout: mounter.layout.clone(), host_paths: mounter.host_paths.clone() };
-    let (uid, volumes) = (uid.clone(), volumes.clone());
+    let uid = uid.clone();
+    let volumes = volumes.clone();
     mounter
         .on_disk(namespace(alone), move || {
             let removal = volumes.lock();
@@ -267,7 +273,9 @@ async fn plan(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair) -> Result<Pl
     if !references.certificates.is_empty() {
         objects.certificates = Box::pin(mounter.certificates.of(uid, pod, references.certificates)).await;
     }
-    let (copy, location, memory) = (pod.clone(), mounter.location.of_pod(ips), mounter.memory.clone());
+    let copy = pod.clone();
+    let location = mounter.location.of_pod(ips);
+    let memory = mounter.memory.clone();
     let plan = move || {
         let (plans, bytes) = volumes::plan(&copy, &location, &objects);
         Ok(Plan {
@@ -382,7 +390,8 @@ mod tests {
     #[test]
     fn an_empty_volume_has_the_permissions_of_kubernetes() {
         let dir = tempfile::tempdir().unwrap();
-        let (layout, uid) = (Layout::new(dir.path()), Uid::new("u1"));
+        let layout = Layout::new(dir.path());
+        let uid = Uid::new("u1");
         let disk = Disk { layout: layout.clone(), host_paths: HostPaths::default() };
         let plan = MountPlan {
             volume: "v".to_owned(),
@@ -403,7 +412,8 @@ mod tests {
     #[test]
     fn a_local_volume_that_vanishes_is_not_created_again_for_a_container() {
         let dir = tempfile::tempdir().unwrap();
-        let (layout, uid) = (Layout::new(dir.path()), Uid::new("u1"));
+        let layout = Layout::new(dir.path());
+        let uid = Uid::new("u1");
         let disk = Disk { layout: layout.clone(), host_paths: HostPaths::default() };
         let content = VolumeContent::Local {
             handle: "pvc-1".to_owned(),
@@ -433,7 +443,8 @@ mod tests {
     #[test]
     fn an_agent_that_stops_leaves_no_secrets_in_memory() {
         let dir = tempfile::tempdir().unwrap();
-        let (layout, uid) = (Layout::new(dir.path()), Uid::new("u1"));
+        let layout = Layout::new(dir.path());
+        let uid = Uid::new("u1");
         let disk = Disk { layout: layout.clone(), host_paths: HostPaths::default() };
         let volumes =
             json!([{"name": "s", "secret": {"secretName": "s"}}, {"name": "e", "emptyDir": {"medium": "Memory"}}]);
@@ -450,7 +461,8 @@ mod tests {
     #[test]
     fn secrets_lie_in_memory_if_the_host_has_such_that_is_the_agents_alone() {
         let dir = tempfile::tempdir().unwrap();
-        let (layout, uid) = (Layout::new(dir.path()), Uid::new("u1"));
+        let layout = Layout::new(dir.path());
+        let uid = Uid::new("u1");
         let disk = Disk { layout: layout.clone(), host_paths: HostPaths::default() };
         let on_disk = |secret| {
             let place = disk.prepare(&uid, "v", &files("word", secret)).unwrap();
@@ -476,7 +488,8 @@ mod tests {
     #[test]
     fn what_is_mounted_of_a_secret_lies_where_it_does() {
         let dir = tempfile::tempdir().unwrap();
-        let (disk, memory) = (dir.path().join("disk"), dir.path().join("memory"));
+        let disk = dir.path().join("disk");
+        let memory = dir.path().join("memory");
         let private =
             AttemptDir { on_disk: disk.join("c/0"), in_memory: Some((memory.clone(), memory.join("u1/c.0"))) };
         let places = [("conf", disk.join("conf")), ("secret", memory.join("u1/secret"))];
@@ -485,7 +498,9 @@ mod tests {
         let all = ["conf", "secret"].map(|name| Ok(VolumePlan { name: name.to_owned(), content: files(name, false) }));
         volumes.replace_files(all.into()).unwrap();
         let mount = |volume: &str, sub_path: &str, guest: &str| {
-            let (volume, sub_path, guest) = (volume.to_owned(), sub_path.to_owned(), guest.to_owned());
+            let volume = volume.to_owned();
+            let sub_path = sub_path.to_owned();
+            let guest = guest.to_owned();
             volumes
                 .mount(
                     &MountPlan { volume, sub_path, guest, read_only: true, frozen: true, is_persistent: false },

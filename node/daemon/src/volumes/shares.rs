@@ -116,14 +116,16 @@ impl Share {
         work: fn(&Path, &SharedVolume) -> Result<T, String>,
     ) -> Result<T, String> {
         let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");
-        let (dir, volume) = (self.dir.clone(), volume.clone());
+        let dir = self.dir.clone();
+        let volume = volume.clone();
         let done = dhow_tasks::spawn_blocking(move || (work(&dir, &volume), permit).0).await;
         done.map_err(|error| error.to_string())?
     }
 }
 
 fn open(share: &Path, volume: &SharedVolume) -> Result<PathBuf, String> {
-    let (dir, SharedVolume { name, share: share_name, .. }) = (locate(share, volume)?, volume);
+    let dir = locate(share, volume)?;
+    let SharedVolume { name, share: share_name, .. } = volume;
     let failed =
         |error: &(dyn std::error::Error + 'static)| format!("cannot use the share `{share_name}`: {}", Chain(error));
     if volume.is_provisioned && !volume.was_created {
@@ -205,7 +207,8 @@ mod tests {
     async fn nothing_is_created_or_taken_for_removed_in_a_share_that_is_not_mounted() {
         let root = tempfile::tempdir().unwrap();
         for dir in [root.path().to_owned(), root.path().join("missing")] {
-            let (shares, volume) = (shares(&dir), volume("pvc-1", false));
+            let shares = shares(&dir);
+            let volume = volume("pvc-1", false);
             assert!(shares.open(&volume).await.unwrap_err().contains("is not mounted on this node"));
             assert!(remove(&dir, &volume).unwrap_err().contains("is not mounted on this node"));
         }
@@ -215,7 +218,8 @@ mod tests {
     #[tokio::test]
     async fn a_volume_is_one_real_directory_that_is_created_once() {
         let root = tempfile::tempdir().unwrap();
-        let (share, shares) = (root.path(), shares(root.path()));
+        let share = root.path();
+        let shares = shares(root.path());
         fs::write(share.join(MARKER), "").unwrap();
         assert!(shares.open(&volume("pvc-1", true)).await.unwrap_err().contains("is missing in the share"));
         for was_created in [false, false, true] {

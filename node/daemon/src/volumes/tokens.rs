@@ -54,7 +54,8 @@ pub(crate) struct Tokens {
 
 impl Tokens {
     pub(crate) fn new(client: Client) -> Self {
-        let (requests, chance) = (Shares::new(REQUESTS_MAX), RandomState::new());
+        let requests = Shares::new(REQUESTS_MAX);
+        let chance = RandomState::new();
         Self { client, kept: Mutex::default(), requests, chance }
     }
 
@@ -106,7 +107,8 @@ impl Tokens {
     }
 
     async fn request(&self, uid: &Uid, pod: &Pod, wish: &TokenRequest) -> Result<Kept, TokenError> {
-        let (namespace, name) = (pod.metadata.namespace.as_deref(), pod.metadata.name.as_deref());
+        let namespace = pod.metadata.namespace.as_deref();
+        let name = pod.metadata.name.as_deref();
         let audiences: Vec<&str> =
             Some(wish.audience.as_str()).filter(|audience| !audience.is_empty()).into_iter().collect();
         let request = json!({
@@ -137,14 +139,16 @@ impl Tokens {
 
     /// Whether a pod lacks one of these tokens, or has one that is to be exchanged.
     pub(crate) fn is_due(&self, uid: &Uid, wishes: &BTreeSet<TokenRequest>) -> bool {
-        let (kept, now) = (self.lock(), now());
+        let kept = self.lock();
+        let now = now();
         let of_pod = kept.get(uid);
         wishes.iter().any(|wish| of_pod.and_then(|of_pod| of_pod.get(wish)).is_none_or(|kept| kept.due_at(now) <= now))
     }
 
     /// For how long a pod needs no other tokens than it has.
     pub(crate) fn fresh_for(&self, uid: &Uid, pod: &Pod) -> Duration {
-        let (kept, now) = (self.lock(), now());
+        let kept = self.lock();
+        let now = now();
         let of_pod = kept.get(uid);
         let left = volumes::references(pod).tokens.into_iter().map(|wish| {
             let refresh_at = of_pod.and_then(|of_pod| of_pod.get(&wish)).map_or(now, |kept| kept.due_at(now));
@@ -192,13 +196,15 @@ mod tests {
     async fn a_token_is_shown_until_it_is_over_and_asked_for_anew_before() {
         const HOUR_MS: u64 = 3600 * 1000;
         let tokens = unreachable();
-        let (now, pod) = (now(), Pod::default());
+        let now = now();
+        let pod = Pod::default();
         for (name, refresh_at, ends, is_due, shown) in [
             ("fresh", now + HOUR_MS, now + 2 * HOUR_MS, false, Some("fresh")),
             ("old", now - HOUR_MS, now + HOUR_MS, true, Some("old")),
             ("over", now - 2 * HOUR_MS, now - HOUR_MS, true, None),
         ] {
-            let (uid, wishes) = (Uid::new(name), BTreeSet::from([wish("a")]));
+            let uid = Uid::new(name);
+            let wishes = BTreeSet::from([wish("a")]);
             assert!(tokens.is_due(&uid, &wishes), "one that is not there");
             let kept = Kept { token: name.to_owned(), received: now, refresh_at, ends };
             tokens.lock().entry(uid.clone()).or_default().insert(wish("a"), kept);

@@ -45,7 +45,8 @@ impl Stack {
         self,
         mut call: Pin<&mut impl Future<Output = wasmtime::Result<T>>>,
     ) -> wasmtime::Result<T> {
-        let (mut meter, mut counted) = (None, 0);
+        let mut meter = None;
+        let mut counted = 0;
         loop {
             if let Ok(result) = timeout(DELAY, &mut call).await {
                 return result;

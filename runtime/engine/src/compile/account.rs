@@ -23,7 +23,8 @@ impl CompileAccount {
 
     /// Adds time to the container's usage, at the rate that its CPU limit allows.
     pub fn charge(&self, time: Duration) {
-        let (container, unpaid) = (self.container.clone(), self.unpaid.subscribe());
+        let container = self.container.clone();
+        let unpaid = self.unpaid.subscribe();
         // The task ends with the container at the latest.
         self.runtime.spawn(dhow_tasks::boxed(async move {
             tokio::select! {

@@ -23,7 +23,11 @@ const DEPTH_MAX: usize = 100;
 
 /// Refuses a program that exceeds a limit. Damaged parts are left to whatever reads them next.
 pub(crate) fn check(wasm: &[u8]) -> Result<(), LoadError> {
-    let (mut imports, mut names_bytes, mut exports, mut types_bytes, mut depth) = (0, 0, 0_usize, 0, 0_usize);
+    let mut imports = 0;
+    let mut names_bytes = 0;
+    let mut exports = 0_usize;
+    let mut types_bytes = 0;
+    let mut depth = 0_usize;
     let mut labels = 0;
     for payload in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
         if let Payload::ComponentTypeSection(section) = &payload

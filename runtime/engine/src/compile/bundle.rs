@@ -99,7 +99,8 @@ fn resolve(
     outside: &ImportsExports,
     earlier: &[Member<'_>],
 ) -> Result<BTreeMap<String, (usize, String)>, String> {
-    let (mut providers, mut count) = (BTreeMap::new(), 0);
+    let mut providers = BTreeMap::new();
+    let mut count = 0;
     for Link { imports, part: index, export } in &part.links {
         let provider = earlier.get(*index).ok_or_else(|| format!("`{imports}` is linked to a part that is missing"))?;
         let label = &provider.part.label;
@@ -131,7 +132,8 @@ fn matches(pattern: &str, import: &str) -> bool {
     fn split(name: &str) -> (&str, Option<&str>) {
         name.split_once('@').map_or((name, None), |(name, version)| (name, Some(version)))
     }
-    let ((pattern, wanted), (name, version)) = (split(pattern), split(import));
+    let (pattern, wanted) = split(pattern);
+    let (name, version) = split(import);
     let is_in_package = name.split_once('/').is_some_and(|(package, _)| package == pattern);
     (name == pattern || is_in_package) && (wanted.is_none() || wanted == version)
 }

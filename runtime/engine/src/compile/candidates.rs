@@ -20,7 +20,9 @@ pub(crate) fn release(component: &mut [u8]) -> Result<(), BinaryReaderError> {
 
 /// The names of the outermost imports and exports of a component, in the order of their declaration.
 pub(crate) fn names_in_order(component: &[u8]) -> Result<(Vec<&str>, Vec<&str>), BinaryReaderError> {
-    let (mut imports, mut exports, mut depth) = (Vec::new(), Vec::new(), 0_u32);
+    let mut imports = Vec::new();
+    let mut exports = Vec::new();
+    let mut depth = 0_u32;
     for payload in Parser::new(0).parse_all(component) {
         match payload? {
             Payload::ModuleSection { .. } | Payload::ComponentSection { .. } => depth += 1,

@@ -135,7 +135,9 @@ impl DedicatedPool {
                 (*since, *starts) = (Instant::now(), 1);
             }
             State::Closed { .. } if *starts >= BUSY_STARTS => {
-                let (place, pool, memory) = (self.pools.take_place(memory)?, Arc::downgrade(self), memory.clone());
+                let place = self.pools.take_place(memory)?;
+                let pool = Arc::downgrade(self);
+                let memory = memory.clone();
                 // A thread, because opening and closing block for milliseconds. It ends when the pool closes.
                 let thread = thread::Builder::new().name("dhow-pool".to_owned());
                 if thread.spawn(move || Self::run(&pool, place, &memory)).is_ok() {
@@ -336,7 +338,8 @@ mod tests {
     #[test]
     fn pools_need_spare_memory() {
         let node = Node::new(NEVER);
-        let (first, second) = (node.program(), node.program());
+        let first = node.program();
+        let second = node.program();
         node.memory.set_max(2 * SPARE_BYTES_PER_POOL - 1);
         node.start_until_open(&first);
         node.start(&second, BUSY_STARTS, LARGE);

@@ -28,7 +28,8 @@ pub(crate) fn is_go(wasm: &Path) -> io::Result<bool> {
         if at >= end {
             break;
         }
-        let ([id], size) = (read(&mut file)?, read_size(&mut file)?);
+        let [id] = read(&mut file)?;
+        let size = read_size(&mut file)?;
         let skip = match id {
             CUSTOM if size <= PRODUCERS_BYTES_MAX => {
                 let mut section = vec![0; size as usize];
@@ -82,7 +83,8 @@ mod tests {
     #[test]
     fn the_producer_is_found_at_any_depth() {
         let body = |tool| format!(r#"(func) (table 1 funcref) (@producers (processed-by "{tool}" "1"))"#);
-        let (go, other) = (body("Go cmd/compile"), body("TinyGo"));
+        let go = body("Go cmd/compile");
+        let other = body("TinyGo");
         for (text, expected) in [
             (format!("(module {go})"), true),
             (format!("(module {other})"), false),

@@ -171,7 +171,8 @@ impl Loader {
         }
         let wasm = source.wasm.clone();
         // The task holds the lock, so that the next caller gets its result even if this one gives up.
-        let (loader, (mut sender, receiver)) = (self.clone(), oneshot::channel());
+        let loader = self.clone();
+        let (mut sender, receiver) = oneshot::channel();
         self.runtime.spawn(async move {
             let mut quick = None;
             let found = loader.find_or_compile(&source, &slot, loaded, sender.closed()).await;
@@ -285,9 +286,11 @@ impl Loader {
     ) -> Result<Linked, LoadError> {
         // A program that cannot run is refused without a request.
         self.blocking(source, |cache, source| cache.check(&source.wasm)).await?;
-        let (to, compiling) = (self.cache.unnamed(&source.digest), Arc::new(Notify::new()));
+        let to = self.cache.unnamed(&source.digest);
+        let compiling = Arc::new(Notify::new());
         let settings: Vec<CodeSettings> = self.cache.codes().iter().map(|code| code.settings()).collect();
-        let (wasm, digest) = (source.wasm.clone(), source.digest.clone());
+        let wasm = source.wasm.clone();
+        let digest = source.digest.clone();
         let namespace = source.namespace.clone();
         let request = CodeRequest { wasm, digest, namespace, settings, to: to.clone(), compiling: compiling.clone() };
         let mut delivery = std::pin::pin!(remote.fetch(request));
@@ -358,7 +361,8 @@ impl Loader {
             return false;
         }
         self.sources.lock().remove(digest);
-        let (loader, of) = (self.clone(), digest.to_owned());
+        let loader = self.clone();
+        let of = digest.to_owned();
         let removed = self.runtime.spawn_blocking(move || loader.cache.remove(&of)).await;
         if let Err(error) = removed.unwrap_or_else(|error| Err(io::Error::other(error))) {
             tracing::warn!(digest, %error, "removing compiled code failed");
@@ -400,7 +404,8 @@ impl Loader {
         source: &Arc<Source>,
         work: impl FnOnce(&Cache, &Source) -> Result<T, LoadError> + Send + 'static,
     ) -> Result<T, LoadError> {
-        let (loader, own) = (self.clone(), source.clone());
+        let loader = self.clone();
+        let own = source.clone();
         let done = self.runtime.spawn_blocking(move || work(&loader.cache, &own)).await;
         done.unwrap_or_else(|_| Err(aborted(&source.wasm)))
     }

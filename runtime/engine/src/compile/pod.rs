@@ -148,7 +148,8 @@ mod tests {
     #[test]
     fn an_import_is_linked_to_its_only_exporter() {
         const RUN: &str = "wasi:cli/run@0.2.0";
-        let (a, b) = ("x:y/a@1.0.0", "x:y/b@1.0.0");
+        let a = "x:y/a@1.0.0";
+        let b = "x:y/b@1.0.0";
         let main = ("main", &[a, b][..], &[RUN][..]);
         for (containers, expected) in [
             (&[main, ("a", &[b], &[a]), ("b", &[], &["x:y/b@1.2.0"]), ("c", &[], &[RUN])][..], "`b`, `a`, `main`"),

@@ -77,7 +77,8 @@ pub struct Worker {
 impl Worker {
     /// This very binary, also when its file was replaced meanwhile, with a verb that calls `compile_worker`.
     pub fn this_binary(verb: &str) -> Self {
-        let (program, args) = (PathBuf::from("/proc/self/exe"), vec![verb.into()]);
+        let program = PathBuf::from("/proc/self/exe");
+        let args = vec![verb.into()];
         Self { program, args, limits: CompileLimits::default() }
     }
 }
@@ -133,7 +134,8 @@ impl Compiler {
         write_code(wasm, to, |from, into| match self {
             #[cfg(feature = "compiler")]
             Self::InProcess => {
-                let (mut from, mut into) = (from, into);
+                let mut from = from;
+                let mut into = into;
                 let (family, code) = crate::compile::translate::translate(&mut from, target)?;
                 io::Write::write_all(&mut into, &code).map_err(failed(to))?;
                 Ok(family)

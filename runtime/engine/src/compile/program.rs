@@ -66,7 +66,8 @@ pub(crate) struct Linked {
 
 impl Linked {
     pub(crate) fn new(digest: &str, pre: Pre) -> Self {
-        let (digest, is_go) = (digest.to_owned(), OnceLock::new());
+        let digest = digest.to_owned();
+        let is_go = OnceLock::new();
         Self {
             digest,
             pre,
@@ -154,7 +155,8 @@ impl Program {
 
     /// Returns the same program with another entry point.
     pub(crate) fn with_entry(&self, pre: Pre) -> Self {
-        let (is_go, origin) = (self.inner.is_go.clone(), Some(self.clone()));
+        let is_go = self.inner.is_go.clone();
+        let origin = Some(self.clone());
         let imports_working_dir = self.inner.imports_working_dir;
         Self::of(Linked { is_go, imports_working_dir, _origin: origin, ..Linked::new(self.digest(), pre) })
     }
@@ -529,8 +531,11 @@ impl ImportsExports {
     fn read(wasm: &[u8]) -> Result<Self, wasmparser::BinaryReaderError> {
         let [imports, exports, only_types] = Default::default();
         let mut outside = Self { encoding: Encoding::Module, imports, exports, only_types, labels: BTreeMap::new() };
-        let (mut core_imports, mut core_exports, mut has_metadata) = (Vec::new(), Vec::new(), false);
-        let (mut depth, mut types) = (0_u32, TypeImports::default());
+        let mut core_imports = Vec::new();
+        let mut core_exports = Vec::new();
+        let mut has_metadata = false;
+        let mut depth = 0_u32;
+        let mut types = TypeImports::default();
         for payload in Parser::new(0).parse_all(wasm) {
             let payload = payload?;
             if depth == 0 {
@@ -681,7 +686,8 @@ mod tests {
         for library in ["(module (func (export \"_initialize\")))", "(component)"] {
             assert!(matches!(inspect(&wat(library)), Err(LoadError::NoEntryPoint)));
         }
-        let (command, http) = ("wasi:cli/run@", "wasi:http/incoming-handler@");
+        let command = "wasi:cli/run@";
+        let http = "wasi:http/incoming-handler@";
         for (exports, entry, wasi) in [
             (vec![format!("{command}0.2.3")], EntryPoint::Command, Wasi::P2),
             (vec![format!("{command}0.2.3"), format!("{http}0.2.0")], EntryPoint::Http, Wasi::P2),

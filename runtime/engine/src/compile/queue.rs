@@ -159,7 +159,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_program_waits_only_for_those_of_its_own_size_and_namespace() {
-        let (queue, queued) = (CompileQueue::new(), Cell::new(0));
+        let queue = CompileQueue::new();
+        let queued = Cell::new(0);
         let turn = |size| queue.turn("a", size, || queued.set(queued.get() + 1));
         let large = turn(Size::Large).await;
         assert!(turn(Size::Small).now_or_never().is_some());

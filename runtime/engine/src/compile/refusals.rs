@@ -80,7 +80,8 @@ mod tests {
 
     #[test]
     fn the_oldest_refusal_is_forgotten_first() {
-        let (refusals, now) = (Refusals::default(), Instant::now());
+        let refusals = Refusals::default();
+        let now = Instant::now();
         for number in 0..=REFUSALS_MAX {
             refusals.note(&number.to_string(), &LoadError::NoEntryPoint, now);
         }

@@ -126,7 +126,8 @@ fn bound(limits: CompileLimits) -> io::Result<()> {
     fs::write("/proc/self/oom_score_adj", "1000").ok();
     // Raising an inherited priority needs privileges.
     setpriority_process(None, getpriority_process(None)?.max(NICE))?;
-    let (parent, began) = (std::os::unix::process::parent_id(), Instant::now());
+    let parent = std::os::unix::process::parent_id();
+    let began = Instant::now();
     thread::Builder::new().name("watch".to_owned()).spawn(move || {
         loop {
             thread::sleep(WATCH_EVERY);

@@ -70,7 +70,8 @@ impl StdioEnds {
 pub(super) fn connect(io: Io, logs: &LogWriter, (stdin, tty): (bool, bool)) -> StdioEnds {
     match io {
         Io::Log(config) => {
-            let (pipe, tee) = (logs.pipe(config), Arc::new(Tee::default()));
+            let pipe = logs.pipe(config);
+            let tee = Arc::new(Tee::default());
             let mut ends = StdioEnds::of(Sink::Log { pipe, tee: tee.clone(), tty });
             ends.tee = Some(tee);
             ends.input.tty = tty;
@@ -86,7 +87,8 @@ pub(super) fn connect(io: Io, logs: &LogWriter, (stdin, tty): (bool, bool)) -> S
             StdioEnds { capture: Some(capture.clone()), ..StdioEnds::of(Sink::Capture(capture)) }
         }
         Io::Streams { stdin, stdout, stderr, tty } => {
-            let (out, err) = (BytePipe::new(), BytePipe::new());
+            let out = BytePipe::new();
+            let err = BytePipe::new();
             let sink = Sink::Streams { stdout: out.clone(), stderr: err.clone(), tty };
             let input = InputSource { reader: stdin, tty };
             StdioEnds { input, pumps: vec![(out, stdout), (err, stderr)], ..StdioEnds::of(sink) }

@@ -232,7 +232,8 @@ impl Packable for PathBuf {
     }
 
     fn unpack(from: &mut Reader<'_>) -> Self {
-        let (common, rest) = (from.number(), from.slice());
+        let common = from.number();
+        let rest = from.slice();
         if common == 0 && rest.is_empty() {
             return Self::new();
         }

@@ -90,7 +90,8 @@ impl Scales {
     /// The passing limits that containers are to have until the next look. `short`: whether they had to wait for processors.
     fn weigh(&mut self, parts: &[Part], short: bool) -> Vec<Option<u64>> {
         let had_m = parts.iter().map(|part| part.used_m).sum();
-        let (before_m, taken_m) = (std::mem::replace(&mut self.had_m, had_m), std::mem::take(&mut self.taken_m));
+        let before_m = std::mem::replace(&mut self.had_m, had_m);
+        let taken_m = std::mem::take(&mut self.taken_m);
         if taken_m > before_m / 20 {
             // A quarter at least of what limits take from some has to be of use to others, or it is left to those who want it.
             let wasted = had_m + taken_m * 3 / 4 < before_m;
@@ -178,12 +179,14 @@ mod tests {
     /// How much each gets in the end of `there` thousandths of a CPU; with `others` on the machine, processors are always short.
     fn settle(there: u64, others: bool, containers: &[Demand]) -> Vec<u64> {
         const LOOKS: usize = 400;
-        let (mut scales, mut held, mut sums) =
-            (Scales::default(), vec![None; containers.len()], vec![0; containers.len()]);
+        let mut scales = Scales::default();
+        let mut held = vec![None; containers.len()];
+        let mut sums = vec![0; containers.len()];
         for look in 0..2 * LOOKS {
             let may = |(&(_, wants, _), held): (&Demand, &Option<u64>)| wants.min(held.unwrap_or(u64::MAX));
             let wants: Vec<u64> = containers.iter().zip(&held).map(may).collect();
-            let (mut used, mut left) = (vec![0; containers.len()], there);
+            let mut used = vec![0; containers.len()];
+            let mut left = there;
             while left > 0 && used != wants {
                 for (at, &(_, _, eager)) in containers.iter().enumerate() {
                     let more = eager.min(wants[at] - used[at]).min(left);

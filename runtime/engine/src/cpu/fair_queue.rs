@@ -236,7 +236,8 @@ mod tests {
     #[test]
     fn who_comes_late_has_no_claim_on_the_past() {
         let mut queue = FairQueue::default();
-        let (old, new) = (Arc::new(CpuShare::new(Some(1000))), Arc::new(CpuShare::new(Some(1000))));
+        let old = Arc::new(CpuShare::new(Some(1000)));
+        let new = Arc::new(CpuShare::new(Some(1000)));
         let ticket = queue.ticket();
         queue.enter(ticket, old.clone(), "old");
         for _ in 0..1000 {
@@ -260,7 +261,8 @@ mod tests {
     #[test]
     fn nobody_waits_for_what_was_long_ago() {
         let mut queue = FairQueue::default();
-        let (old, new) = (Arc::new(CpuShare::new(None)), Arc::new(CpuShare::new(None)));
+        let old = Arc::new(CpuShare::new(None));
+        let new = Arc::new(CpuShare::new(None));
         // Has had a minute, all alone.
         old.charge(60_000_000_000);
         let ticket = queue.ticket();
@@ -280,7 +282,8 @@ mod tests {
     fn what_is_taken_out_of_turn_is_gone() {
         let mut queue = FairQueue::default();
         let share = Arc::new(CpuShare::new(None));
-        let (first, second) = (queue.ticket(), queue.ticket());
+        let first = queue.ticket();
+        let second = queue.ticket();
         queue.enter(first, share.clone(), 1);
         queue.enter(second, share, 2);
         assert_eq!((queue.remove(first), queue.remove(first)), (Some(1), None));

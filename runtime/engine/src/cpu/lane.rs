@@ -94,7 +94,8 @@ impl Lane {
     pub(crate) fn start(threads: usize, runtime: &Arc<OwnedRuntime>) -> std::io::Result<Arc<Self>> {
         let lane = Arc::new(Self { state: Mutex::default(), work: Condvar::new(), waited_ns: AtomicU64::new(0) });
         for number in 0..threads.max(1) {
-            let (lane, runtime) = (lane.clone(), runtime.clone());
+            let lane = lane.clone();
+            let runtime = runtime.clone();
             thread::Builder::new().name(format!("dhow-slow-{number}")).spawn(move || {
                 lower_priority();
                 let _entered = runtime.handle().enter();
@@ -131,7 +132,8 @@ impl Lane {
         let ticket = {
             let mut state = self.state.lock();
             let ticket = state.queue.ticket();
-            let (woken, in_lane) = (AtomicBool::new(false), AtomicBool::new(true));
+            let woken = AtomicBool::new(false);
+            let in_lane = AtomicBool::new(true);
             let signal = Arc::new(Signal { task: cx.waker().clone(), woken, in_lane });
             let job = Guest { guest, cpu: cpu.clone(), ticker: ticker.clone(), signal, back };
             if !state.stopped {

@@ -95,7 +95,8 @@ impl Cpu {
     ) -> Arc<Self> {
         // As in Kubernetes, who states a limit only requests as much.
         let share = Arc::new(CpuShare::new(request_m.or(limit_m)));
-        let (limit, held) = (OnceLock::new(), OnceLock::new());
+        let limit = OnceLock::new();
+        let held = OnceLock::new();
         let [used_ns, seen_ns, cool_at_ns] = [0; 3].map(AtomicU64::new);
         #[expect(clippy::disallowed_methods, reason = "one for each container")]
         let turns = Semaphore::new(TURNS_AT_A_TIME);
@@ -556,7 +557,8 @@ mod tests {
     fn containers_of_a_pod_share_its_limit() {
         let pod = Arc::new(PodUsage { memory: Arc::new(MemoryTally::new(None)), cpu: CpuLimit::at(100, MS).into() });
         let container = |limit| Cpu::new((None, limit), Some(pod.clone()), None);
-        let (one, other) = (container(None), container(None));
+        let one = container(None);
+        let other = container(None);
         assert_eq!(one.charge(10 * MS, MS), None, "the burst is one for both");
         assert_eq!(other.charge(10 * MS, MS), Some(Duration::from_millis(100)));
         assert_eq!(one.debt(|| 51 * MS), Some(Duration::from_millis(50)));
@@ -568,9 +570,11 @@ mod tests {
     async fn guests_go_on_in_their_order() {
         let cpu = Cpu::new((None, Some(500)), None, None);
         cpu.charge(60 * MS, clock_ns());
-        let (order, came) = (parking_lot::Mutex::new(Vec::new()), 0..200);
+        let order = parking_lot::Mutex::new(Vec::new());
+        let came = 0..200;
         let guests = came.map(|guest| {
-            let (cpu, order) = (&cpu, &order);
+            let cpu = &cpu;
+            let order = &order;
             async move {
                 cpu.pay().await;
                 cpu.charge(MS / 5, clock_ns());
@@ -600,7 +604,8 @@ mod tests {
 
     #[test]
     fn a_guest_is_cut_off_at_the_first_tick_after_its_turn() {
-        let (cpu, ticker) = (Cpu::new((None, None), None, None), Ticker::start().unwrap());
+        let cpu = Cpu::new((None, None), None, None);
+        let ticker = Ticker::start().unwrap();
         let mut cx = Context::from_waker(std::task::Waker::noop());
         let mut poll = |turn_ns, ticks: u32| {
             let mut guest = std::pin::pin!(std::future::poll_fn(|_| {
@@ -618,7 +623,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_task_that_a_guest_starts_is_charged_to_its_container() {
-        let (cpu, ticker) = (Cpu::new((None, None), None, None), Ticker::start().unwrap());
+        let cpu = Cpu::new((None, None), None, None);
+        let ticker = Ticker::start().unwrap();
         let compute = async {
             let end_ns = thread_cpu_ns() + 6 * MS;
             while thread_cpu_ns() < end_ns {}
@@ -635,7 +641,8 @@ mod tests {
     #[tokio::test]
     async fn a_guest_is_polled_only_while_its_runtime_is_alive() {
         let threads = Arc::new(FileThreadsByDirectory::new(None).open("default", Vec::new()).unwrap());
-        let (cpu, ticker) = (Cpu::new((None, None), None, Some(Arc::downgrade(&threads))), Ticker::start().unwrap());
+        let cpu = Cpu::new((None, None), None, Some(Arc::downgrade(&threads)));
+        let ticker = Ticker::start().unwrap();
         let mut guest = std::pin::pin!(async {
             // The container exits during the first poll.
             drop(threads);

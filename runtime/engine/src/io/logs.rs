@@ -523,7 +523,8 @@ mod tests {
         assert_eq!(rate.charge(BURST_BYTES, at(0)), None);
         assert_eq!(rate.charge(RATE_BYTES_PER_S / 8, at(0)), Some(Duration::from_millis(125)));
         // Eight more, one after the other as fast as it may: a second.
-        let (mut now, mut waited) = (at(125), Duration::ZERO);
+        let mut now = at(125);
+        let mut waited = Duration::ZERO;
         for _ in 0..8 {
             let wait = rate.charge(RATE_BYTES_PER_S / 8, now).unwrap();
             (now, waited) = (now + wait, waited + wait);
@@ -539,7 +540,8 @@ mod tests {
         let pipe = LogWriter::start().unwrap().pipe(config.clone());
         let mut out = sink_of(pipe.clone()).open(Channel::Stdout);
         let line = Bytes::from(format!("{}\n", "x".repeat(4095)));
-        let (mut written, mut waits) = (0, 0);
+        let mut written = 0;
+        let mut waits = 0;
         let deadline = Deadline::new("the log to exceed its burst");
         while pipe.written_bytes() < BURST_BYTES + BURST_BYTES / 8 {
             deadline.check();

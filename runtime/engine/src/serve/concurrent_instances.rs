@@ -239,7 +239,8 @@ async fn work(
             respond(accessor, service, job.request, &job.reply, &answers).await.and(Ok(requester))
         };
         let mut working = FuturesUnordered::from_iter([answer(first)]);
-        let (mut open, mut kept_until) = (true, Instant::now());
+        let mut open = true;
+        let mut kept_until = Instant::now();
         let mut is_idle = false;
         while open || !working.is_empty() {
             tokio::select! {

@@ -345,7 +345,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn each_head_has_its_own_time_though_one_sleep_serves_them_all() {
-        let (timer, start) = (HeadTimer::new(), Instant::now());
+        let timer = HeadTimer::new();
+        let start = Instant::now();
         for _ in 0..3 {
             let in_time = timeout(HEAD_MAX * 2 / 3, timer.sleep(HEAD_MAX)).await;
             assert!(in_time.is_err(), "nothing ends before its time");

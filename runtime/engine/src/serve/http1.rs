@@ -33,13 +33,18 @@ pub(super) async fn serve_connection(
     mut desired_state: watch::Receiver<DesiredState>,
 ) {
     let guests = Mutex::<Guests>::default();
-    let (sends, unread) = (stream.sends().clone(), Unread::new(stream.sends().clone()));
+    let sends = stream.sends().clone();
+    let unread = Unread::new(stream.sends().clone());
     // Each response reads the state itself: this task can go from one request to the next without waiting, and so
     // without noticing a stop below.
     let state = desired_state.clone();
     let service = service_fn(|request: Request<Incoming>| {
         let request = unread.watch(request);
-        let (server, caller, guests, unread, state) = (&server, &caller, &guests, &unread, &state);
+        let server = &server;
+        let caller = &caller;
+        let guests = &guests;
+        let unread = &unread;
+        let state = &state;
         async move {
             let mut response = server.answer(request, caller, guests).await;
             if unread.ends_connection() || *state.borrow() != DesiredState::Run {
@@ -49,7 +54,8 @@ pub(super) async fn serve_connection(
         }
     });
     {
-        let (ended, writes) = (stream.inner().ended(), stream.writes().clone());
+        let ended = stream.inner().ended();
+        let writes = stream.writes().clone();
         let mut connection = pin!(
             http1::Builder::new()
                 .timer(HeadTimer::new())

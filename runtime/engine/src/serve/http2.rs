@@ -144,7 +144,8 @@ struct Streams {
 
 impl Streams {
     fn open(&self, stream: impl Future<Output = ()> + Send + 'static) {
-        let (server, stuck) = (self.server.clone(), self.stuck.clone());
+        let server = self.server.clone();
+        let stuck = self.stuck.clone();
         let work = async move {
             let exchange = Arc::<Exchange>::default();
             tokio::select! {

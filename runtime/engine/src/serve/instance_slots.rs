@@ -182,7 +182,8 @@ impl SlotClaims {
 
     /// Explains why [`Self::take`] found no slot.
     pub(crate) fn refusal(&self) -> String {
-        let (namespace, held) = (&self.namespace, self.slots.all.held(&self.namespace));
+        let namespace = &self.namespace;
+        let held = self.slots.all.held(&self.namespace);
         format!(
             "namespace `{namespace}` has {held} instances, and the node's instance limit leaves no more for this container"
         )

@@ -274,7 +274,8 @@ impl Instances {
 
     /// Says why a request found no slot.
     pub(crate) fn note_busy(&self) -> Failure {
-        let (requests, waited) = (self.serving.requests, self.slot_claims.queue_max());
+        let requests = self.serving.requests;
+        let waited = self.slot_claims.queue_max();
         let why = format!(
             "it was queued for {waited:?} while the program handled {requests} other requests; the annotation \
              `dhow.dev/http-requests` sets the limit"
@@ -474,7 +475,8 @@ impl Instances {
 
     /// Waits for memory and a slot until the ticket's deadline.
     async fn room(&self, ticket: Ticket) -> wasmtime::Result<Room> {
-        let (account, needed) = (self.template.memory(), self.largest.load(Ordering::Relaxed));
+        let account = self.template.memory();
+        let needed = self.largest.load(Ordering::Relaxed);
         // Clients must not be able to fail a probe through responses that they do not read.
         let needs_reserve = ticket.requester == Requester::Node && account.is_host_memory_scarce();
         let memory = async {
@@ -614,7 +616,8 @@ impl Instance {
                 let mut http = self.store.data_mut().http();
                 let scheme = if scheme::of(&request) == Scheme::HTTPS { SchemeP2::Https } else { SchemeP2::Http };
                 let request = http.new_incoming_request(scheme, request)?;
-                let (for_guest, adopt) = (reply.clone(), answers.adopt());
+                let for_guest = reply.clone();
+                let adopt = answers.adopt();
                 let out = http.new_response_outparam_from_callback(move |answer| {
                     for_guest.send(answer.map(adopt).map_err(|code| Failure::Refused(code.to_string())));
                 })?;

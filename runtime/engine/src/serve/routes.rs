@@ -67,7 +67,8 @@ impl Routes {
     /// The routes of these programs, in order. `None` if none is a Spin component with an HTTP trigger; the only program
     /// then gets every request.
     pub(super) fn new<'a>(programs: impl Iterator<Item = Option<&'a SpinComponent>>) -> Option<Self> {
-        let (mut public, mut internal) = (Vec::new(), Vec::new());
+        let mut public = Vec::new();
+        let mut internal = Vec::new();
         for (number, component) in programs.enumerate() {
             let Some(component) = component.filter(|component| component.serves_http()) else { continue };
             public.extend(component.routes.iter().map(|text| Route::new(text, Target::Program(number))));
@@ -184,7 +185,8 @@ impl Route {
     }
 
     fn fit<'a>(&'a self, path: &'a str) -> Option<Fit<'a>> {
-        let (mut rest, mut named) = (path, Vec::new());
+        let mut rest = path;
+        let mut named = Vec::new();
         for segment in &self.segments {
             if let Segment::Rest = segment {
                 return Some(Fit { route: self, named, rest });

@@ -53,7 +53,8 @@ impl StallLimit {
     }
 
     async fn watch(mut self, max: Duration, position: impl Fn() -> u64, is_wanted: impl Fn() -> bool) {
-        let (mut last, mut stalled) = (position(), Duration::ZERO);
+        let mut last = position();
+        let mut stalled = Duration::ZERO;
         loop {
             sleep(self.grace).await;
             let now = position();

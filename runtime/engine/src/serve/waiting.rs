@@ -52,7 +52,9 @@ pub(super) async fn releasing(
     has_responded: impl Fn() -> bool,
     call: impl Future<Output = wasmtime::Result<()>>,
 ) -> wasmtime::Result<()> {
-    let (mut call, signal, mut eager_waits) = (pin!(call), Arc::<Signal>::default(), 0);
+    let mut call = pin!(call);
+    let signal = Arc::<Signal>::default();
+    let mut eager_waits = 0;
     let waker = Waker::from(signal.clone());
     loop {
         let poll = |cx: &mut Context<'_>| {
@@ -62,7 +64,8 @@ pub(super) async fn releasing(
         if let Poll::Ready(result) = poll_fn(poll).await {
             return result;
         }
-        let (mut woken, began) = (pin!(signal.woken()), Instant::now());
+        let mut woken = pin!(signal.woken());
+        let began = Instant::now();
         let patience = if has_responded() { STREAM_WAIT } else { REQUEST_WAIT };
         if eager_waits > 0 && !signal.0.lock().0 {
             eager_waits -= 1;

@@ -76,7 +76,8 @@ pub fn sponsored<F: Future>(future: F) -> impl Future<Output = F::Output> {
 
 /// The same for only its CPU time. This is for work that outlives the instance that starts it, such as a subscription.
 pub fn metered<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    let (sponsor, mut future) = (current(), Box::pin(future));
+    let sponsor = current();
+    let mut future = Box::pin(future);
     async move {
         let Some(sponsor) = sponsor else { return future.await };
         let mut pause = pin!(None::<tokio::time::Sleep>);
@@ -135,7 +136,8 @@ pub fn spawn_file_work<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'sta
 
 fn start(work: Box<dyn FnOnce() + Send>) {
     let Some(sponsor) = current() else { return drop(spawn_blocking(work)) };
-    let (payer, mut work) = (sponsor.clone(), Some(work));
+    let payer = sponsor.clone();
+    let mut work = Some(work);
     let run = move |share: Option<Share>| {
         drop(spawn_blocking(move || {
             // The guest pauses for it before it starts more.
@@ -199,7 +201,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_abandoned_operation_keeps_its_turn_while_its_work_runs() {
-        let (threads, a) = (Shares::new(4), Arc::new(Namespace("a", AtomicU32::new(0))));
+        let threads = Shares::new(4);
+        let a = Arc::new(Namespace("a", AtomicU32::new(0)));
         let mut work = None;
         let operation = in_turn(&threads, async {
             work = Some(keeping_turn(|| {}));
@@ -213,7 +216,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_background_task_pauses_for_what_its_container_owes() {
-        let (a, began) = (Arc::new(Namespace("a", AtomicU32::new(0))), tokio::time::Instant::now());
+        let a = Arc::new(Namespace("a", AtomicU32::new(0)));
+        let began = tokio::time::Instant::now();
         of(&a, || sponsored(tokio::task::yield_now())).await;
         assert_eq!((a.1.load(Ordering::Relaxed), began.elapsed().as_secs()), (2, PAUSE.as_secs()));
     }

@@ -217,7 +217,8 @@ impl MemoryTally {
 
     /// Changes the limit, unless more than that is in use.
     pub fn set_limit(&self, limit: Option<u64>) -> Result<(), MemoryInUse> {
-        let (limit, used) = (limit.unwrap_or(UNLIMITED), self.held());
+        let limit = limit.unwrap_or(UNLIMITED);
+        let used = self.held();
         if self.limit.load(Ordering::Relaxed) == limit {
             return Ok(());
         }
@@ -329,7 +330,8 @@ impl MemoryAccount {
     /// Sets the bounds for future allocations. A limit below current usage is rejected and nothing changes. A
     /// concurrent allocation is not taken into account, and the container keeps it.
     pub fn set_bounds(&self, terms: MemoryBounds) -> Result<(), MemoryInUse> {
-        let (limit, used) = (terms.limit.unwrap_or(UNLIMITED), self.held());
+        let limit = terms.limit.unwrap_or(UNLIMITED);
+        let used = self.held();
         if limit < used {
             return Err(MemoryInUse { limit, used });
         }
@@ -455,7 +457,9 @@ impl MemoryAccount {
     /// Whether the host memory of handlers leaves no room for another instance. Some of it, such as idle connections,
     /// outlasts all requests, so a single instance may run until it takes the whole limit.
     fn waits_for_host_memory(&self, bytes: u64, host: &HostMemory) -> bool {
-        let (uncharged, limit, held) = (host.uncharged(), host.limit(), self.held());
+        let uncharged = host.uncharged();
+        let limit = host.limit();
+        let held = self.held();
         let has_instances = held > self.own.lasting.load(Ordering::Relaxed);
         let waits = uncharged > 0 && uncharged + if has_instances { held + bytes } else { 0 } > limit;
         // Near the limit, an instance can start but has no room for a large response.

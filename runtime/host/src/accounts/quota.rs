@@ -344,7 +344,8 @@ mod tests {
             assert_eq!(quota.covers(&path_of(&file).unwrap()), covered, "{path}");
         }
         // A file counts at any depth.
-        let (deep, below) = (dir.path().join("deep"), "d/".repeat(200));
+        let deep = dir.path().join("deep");
+        let below = "d/".repeat(200);
         std::fs::create_dir_all(deep.join(&below)).unwrap();
         let has_room = || takes(&Quotas::default().join(&deep, 2 << 20, &Arc::default()), 1);
         assert!(has_room());
@@ -383,11 +384,13 @@ mod tests {
     #[test]
     fn the_containers_of_a_pod_share_the_room_of_a_volume() {
         let root = tempfile::tempdir().unwrap();
-        let (shared, other) = (root.path().join("shared"), root.path().join("other"));
+        let shared = root.path().join("shared");
+        let other = root.path().join("other");
         for dir in [&shared, &other] {
             std::fs::create_dir(dir).unwrap();
         }
-        let (quotas, max) = (Quotas::default(), 16 * PAGE_BYTES);
+        let quotas = Quotas::default();
+        let max = 16 * PAGE_BYTES;
         let open = [(); 3].map(|()| Arc::<Mutex<Open>>::default());
         let [one, two] = [&open[0], &open[1]].map(|open| quotas.join(&shared, max, open));
         assert!(takes(&one, 10));

@@ -51,7 +51,8 @@ impl Device {
         set_up: impl FnOnce(&OwnedFd) -> Result<(), E> + Send + 'static,
     ) -> Result<Connection, E> {
         let permit = timeout(BUSY_MAX, self.permit.clone().acquire_owned()).await.map_err(|_| Errno::BUSY)?;
-        let (path, permit) = (self.path.clone(), permit.expect("the semaphore is never closed"));
+        let path = self.path.clone();
+        let permit = permit.expect("the semaphore is never closed");
         let opening = dhow_tasks::spawn_blocking(move || {
             let fd = open_terminal(&path)?;
             set_up(&fd)?;

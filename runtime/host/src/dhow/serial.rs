@@ -214,7 +214,8 @@ impl ports::HostPort for Guest {
         mut bytes: Vec<u8>,
         timeout_ms: u32,
     ) -> wasmtime::Result<Result<u32, Error>> {
-        let (port, deadline) = (self.table.get_mut(&port)?, deadline(timeout_ms));
+        let port = self.table.get_mut(&port)?;
+        let deadline = deadline(timeout_ms);
         bytes.truncate(WRITE_BYTES_MAX);
         bytes.shrink_to_fit();
         let mut written = 0;

@@ -37,7 +37,8 @@ pub(crate) fn age_max(variables: &[(String, String)]) -> Option<Duration> {
 
 impl Route {
     pub(super) fn new(net: PodNet, host: &str, stream: &Stream, age_max: Duration) -> Self {
-        let (called, reached) = (stream.peer_addr(), stream.reached());
+        let called = stream.peer_addr();
+        let reached = stream.reached();
         Self { net, host: host.to_owned(), called, reached, expires: Instant::now() + age_max }
     }
 

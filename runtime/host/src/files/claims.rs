@@ -174,7 +174,8 @@ impl Claimed {
     pub(crate) async fn write(&self, bytes: Bytes, offset: u64) -> io::Result<u64> {
         let mut done = 0;
         loop {
-            let (rest, at) = (bytes.slice(done..), Offset::At(offset.saturating_add(done as u64)));
+            let rest = bytes.slice(done..);
+            let at = Offset::At(offset.saturating_add(done as u64));
             match self.change(self.file()?, move |volume, file| volume.write_some(file, at, &rest)).await {
                 Ok(written) if done + written < bytes.len() => done += written,
                 Ok(_) => return Ok(bytes.len() as u64),

@@ -51,7 +51,8 @@ impl FileReader {
     }
 
     fn begin(&mut self, size: usize) {
-        let (file, at) = (self.file.clone(), self.at);
+        let file = self.file.clone();
+        let at = self.at;
         let volume = self.volume.clone();
         let size = (size.min(READ_BYTES_MAX) as u64).min(self.end.saturating_sub(at)) as usize;
         self.step = Step::Reading(spawn_file_work(move || {

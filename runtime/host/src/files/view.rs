@@ -260,7 +260,8 @@ impl HostDescriptor for FilesystemView<'_> {
                 Err(_) => Err(ErrorCode::BadDescriptor.into()),
             };
         }
-        let (quota, claimed) = (self.quota(&fd)??, self.claimed(&fd)?);
+        let quota = self.quota(&fd)??;
+        let claimed = self.claimed(&fd)?;
         let write = async {
             if let Some(quota) = quota
                 && !quota.take(SpaceNeeded::write(Offset::At(offset), buffer.len())).await
@@ -380,7 +381,8 @@ impl FilesystemView<'_> {
         if let Some(stream) = self.device_output(&fd)? {
             return Ok(self.inner.table.push(stream)?);
         }
-        let (quota, sync) = (self.quota(&fd)??, self.handles.sync(&fd));
+        let quota = self.quota(&fd)??;
+        let sync = self.handles.sync(&fd);
         let writer = match self.claimed(&fd)? {
             Some(claimed) => claimed.stream(at)?,
             None => {

@@ -96,7 +96,10 @@ impl OutputStream for FileWriter {
         if !matches!(self.step, Step::Idle) {
             return Err(StreamError::trap("write not permitted: check_write not called first"));
         }
-        let (volume, file, at, locks) = (self.volume.clone(), self.file.clone(), self.at, self.locks.clone());
+        let volume = self.volume.clone();
+        let file = self.file.clone();
+        let at = self.at;
+        let locks = self.locks.clone();
         if let Offset::At(offset) = &mut self.at {
             *offset = offset.saturating_add(bytes.len() as u64);
         }

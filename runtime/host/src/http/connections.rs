@@ -134,7 +134,8 @@ impl Connections {
         can_repeat: bool,
         is_usable: impl Fn(SocketAddr) -> bool,
     ) -> Option<Lease> {
-        let (kept, now) = (&mut self.pool.lock().kept, Instant::now());
+        let kept = &mut self.pool.lock().kept;
+        let now = Instant::now();
         kept.retain(|one| one.may_stay(now));
         let idle_max = if can_repeat { KEPT_MAX } else { KEPT_FOR_ONCE_MAX };
         let fits = |one: &Kept| {
@@ -261,7 +262,8 @@ impl Lease {
 
     /// Sends a request and waits for the head of its answer.
     pub(super) async fn send(&mut self, mut request: Request<WasiBody>) -> Result<Response<Incoming>, SendFailure> {
-        let (uri, host) = (request.uri().clone(), request.headers().get(header::HOST).cloned());
+        let uri = request.uri().clone();
+        let host = request.headers().get(header::HOST).cloned();
         let sent = match &mut self.connection {
             Connection::Http1(sender) => {
                 // On the wire a request to an origin names the path only; its host stands in the `host` header.
@@ -307,7 +309,8 @@ fn no_body() -> WasiBody {
 
 /// Whether Hyper would send this request over HTTP/1 without a body, and drop the one that the guest still has open.
 fn has_unread_body(request: &Request<WasiBody>) -> bool {
-    let (headers, body) = (request.headers(), request.body());
+    let headers = request.headers();
+    let body = request.body();
     let is_sent_without = match headers.get(header::CONTENT_LENGTH) {
         Some(length) => length == "0",
         None => [Method::GET, Method::HEAD].contains(request.method()) && body.size_hint().exact().is_none(),
@@ -350,7 +353,8 @@ mod tests {
         let body = http_body_util::StreamBody::new(futures_util::stream::poll_fn(move |cx| parts.poll_recv(cx)));
         let request = Request::get("http://server/").body(BodyExt::boxed_unsync(body)).unwrap();
         let (near, mut far) = tokio::io::duplex(1024);
-        let (connections, to) = (Arc::<Connections>::default(), Destination::of(&request).unwrap());
+        let connections = Arc::<Connections>::default();
+        let to = Destination::of(&request).unwrap();
         let stream: Box<dyn Duplex> = Box::new(near);
         let endpoint = SocketAddr::from(([10, 0, 0, 1], 80));
         let mut lease = connections.open(to, (stream, endpoint), Version::HTTP_11).await.unwrap();

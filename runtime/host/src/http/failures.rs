@@ -101,7 +101,8 @@ impl Rate {
 }
 
 fn line(Origin(uri): &Origin, reason: &str, skipped: u32) -> String {
-    let (scheme, host) = (uri.scheme_str().unwrap_or("http"), uri.host().unwrap_or_default());
+    let scheme = uri.scheme_str().unwrap_or("http");
+    let host = uri.host().unwrap_or_default();
     let port = uri.port_u16().map(|port| format!(":{port}")).unwrap_or_default();
     let mut line = printable(work::failed_call(&format!("{scheme}://{host}{port}"), reason));
     if skipped > 0 {
@@ -159,7 +160,8 @@ mod tests {
 
     #[test]
     fn failures_beyond_the_rate_are_counted() {
-        let (mut rate, now) = (Rate::default(), Instant::now());
+        let mut rate = Rate::default();
+        let now = Instant::now();
         let admitted: Vec<u32> = (0..25).filter_map(|_| rate.admit(now)).collect();
         assert_eq!(admitted, [0; LINES_MAX as usize]);
         assert_eq!([rate.admit(now + WINDOW), rate.admit(now + WINDOW)], [Some(15), Some(0)]);

@@ -27,7 +27,9 @@ pub(super) async fn send(
     mut request: Request<WasiBody>,
     options: &RequestOptions,
 ) -> Sent {
-    let (policy, calls, switch) = (&service.policy, &service.calls, client.dialer.net.switch());
+    let policy = &service.policy;
+    let calls = &service.calls;
+    let switch = client.dialer.net.switch();
     let call = match policy.requests_max {
         Some(most) => Some(calls.enter(most).ok_or(Error::ConnectionLimitReached)?),
         None => None,
@@ -38,7 +40,8 @@ pub(super) async fn send(
         calls.begin();
     }
     let end = policy.request_ms.map(|ms| Instant::now() + Duration::from_millis(ms));
-    let (mut failed, mut attempts) = (Vec::new(), Attempts::begin(switch.now()));
+    let mut failed = Vec::new();
+    let mut attempts = Attempts::begin(switch.now());
     loop {
         let now = switch.now();
         let out = service.endpoints.iter().filter(|endpoint| service.is_out(endpoint, now)).map(|one| one.addr);
@@ -124,7 +127,9 @@ impl Kept {
         let empty = http_body_util::Empty::new().map_err(|never| match never {}).boxed_unsync();
         let body = std::mem::replace(request.body_mut(), empty);
         *request.body_mut() = Recorded { body, record: record.clone() }.boxed_unsync();
-        let (method, uri, headers) = (request.method().clone(), request.uri().clone(), request.headers().clone());
+        let method = request.method().clone();
+        let uri = request.uri().clone();
+        let headers = request.headers().clone();
         Self { method, uri, headers, body: record }
     }
 

@@ -16,7 +16,8 @@ impl Outgoing {
         if !request.headers().contains_key(&TRACE[0]) {
             request.headers_mut().extend(self.trace.iter().cloned());
         }
-        let (client, options) = (self.client.clone(), super::RequestOptions::default());
+        let client = self.client.clone();
+        let options = super::RequestOptions::default();
         async move {
             let to = super::Destination::of(&request)?;
             let sent = match client.dialer.net.governed(&to.host, to.port) {

@@ -67,7 +67,8 @@ impl Guest {
         let wanted = memory.read(hints.add(FAMILY_BYTE)?)?;
         let found = self.resolve(read_path(memory, host)?.trim_end_matches('\0')).await?;
         let found = found.into_iter().map(encode).filter(|(family, _)| wanted == 0 || wanted == *family);
-        let (mut count, mut previous) = (0, 0);
+        let mut count = 0;
+        let mut previous = 0;
         for (family, octets) in found.take(max as usize) {
             let entry = GuestPtr::<u32>::new(memory.read(link)?);
             if entry.offset() == 0 || entry.offset() == previous {

@@ -155,7 +155,9 @@ impl Guest {
 
     /// Returns the entry for a device that is a pipe. As a file, it would always be ready.
     fn pipe(&mut self, opened: &Resource<Descriptor>, flags: Fdflags) -> Result<Option<Entry>> {
-        let (mut files, is_terminal, is_blocking) = (self.guarded_files(), false, !flags.contains(Fdflags::NONBLOCK));
+        let mut files = self.guarded_files();
+        let is_terminal = false;
+        let is_blocking = !flags.contains(Fdflags::NONBLOCK);
         Ok(match files.handles.device(opened) {
             Some(Device::Stdin | Device::StopNotice) => {
                 files.device_input(opened)?.map(|stream| Entry::Input { stream, is_terminal, is_blocking })

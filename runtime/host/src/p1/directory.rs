@@ -35,7 +35,8 @@ impl Guest {
             self.limit_listings();
             self.directory(fd)?.listing = Some(listing);
         }
-        let (mut next, mut used) = (usize::try_from(cookie).unwrap_or(usize::MAX), 0);
+        let mut next = usize::try_from(cookie).unwrap_or(usize::MAX);
+        let mut used = 0;
         while used < buffer.len() {
             let Directory { handle, listing, .. } = self.directory(fd)?;
             let Some(entry) = listing.as_ref().and_then(|listing| listing.get(next)).cloned() else { break };

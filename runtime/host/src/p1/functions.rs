@@ -170,17 +170,20 @@ impl WasiSnapshotPreview1 for Guest {
     }
 
     async fn path_create_directory(&mut self, memory: &mut Memory<'_>, fd: Fd, path: Ptr<str>) -> Result<()> {
-        let (base, path) = (self.base(fd)?, read_path(memory, path)?);
+        let base = self.base(fd)?;
+        let path = read_path(memory, path)?;
         Ok(self.guarded_files().create_directory_at(base, path).await?)
     }
 
     async fn path_remove_directory(&mut self, memory: &mut Memory<'_>, fd: Fd, path: Ptr<str>) -> Result<()> {
-        let (base, path) = (self.base(fd)?, read_path(memory, path)?);
+        let base = self.base(fd)?;
+        let path = read_path(memory, path)?;
         Ok(self.guarded_files().remove_directory_at(base, path).await?)
     }
 
     async fn path_unlink_file(&mut self, memory: &mut Memory<'_>, fd: Fd, path: Ptr<str>) -> Result<()> {
-        let (base, path) = (self.base(fd)?, read_path(memory, path)?);
+        let base = self.base(fd)?;
+        let path = read_path(memory, path)?;
         Ok(self.guarded_files().unlink_file_at(base, path).await?)
     }
 
@@ -205,7 +208,8 @@ impl WasiSnapshotPreview1 for Guest {
         flags: Fstflags,
     ) -> Result<()> {
         let [accessed, modified] = new_times([accessed, modified], flags)?;
-        let (base, path) = (self.base(fd)?, read_path(memory, path)?);
+        let base = self.base(fd)?;
+        let path = read_path(memory, path)?;
         Ok(self.guarded_files().set_times_at(base, lookup.into(), path, accessed, modified).await?)
     }
 
@@ -232,8 +236,10 @@ impl WasiSnapshotPreview1 for Guest {
         new_fd: Fd,
         new_path: Ptr<str>,
     ) -> Result<()> {
-        let (base, path) = (self.base(fd)?, read_path(memory, path)?);
-        let (new_base, new_path) = (self.base(new_fd)?, read_path(memory, new_path)?);
+        let base = self.base(fd)?;
+        let path = read_path(memory, path)?;
+        let new_base = self.base(new_fd)?;
+        let new_path = read_path(memory, new_path)?;
         Ok(self.guarded_files().link_at(base, lookup.into(), path, new_base, new_path).await?)
     }
 
@@ -245,13 +251,17 @@ impl WasiSnapshotPreview1 for Guest {
         new_fd: Fd,
         new_path: Ptr<str>,
     ) -> Result<()> {
-        let (base, path) = (self.base(fd)?, read_path(memory, path)?);
-        let (new_base, new_path) = (self.base(new_fd)?, read_path(memory, new_path)?);
+        let base = self.base(fd)?;
+        let path = read_path(memory, path)?;
+        let new_base = self.base(new_fd)?;
+        let new_path = read_path(memory, new_path)?;
         Ok(self.guarded_files().rename_at(base, path, new_base, new_path).await?)
     }
 
     async fn path_symlink(&mut self, memory: &mut Memory<'_>, target: Ptr<str>, fd: Fd, path: Ptr<str>) -> Result<()> {
-        let (base, target, path) = (self.base(fd)?, read_path(memory, target)?, read_path(memory, path)?);
+        let base = self.base(fd)?;
+        let target = read_path(memory, target)?;
+        let path = read_path(memory, path)?;
         Ok(self.guarded_files().symlink_at(base, target, path).await?)
     }
 
@@ -263,7 +273,8 @@ impl WasiSnapshotPreview1 for Guest {
         buffer: Ptr<u8>,
         len: u32,
     ) -> Result<u32> {
-        let (base, path) = (self.base(fd)?, read_path(memory, path)?);
+        let base = self.base(fd)?;
+        let path = read_path(memory, path)?;
         let target = self.guarded_files().readlink_at(base, path).await?;
         write_truncated(memory, buffer.as_array(len), target.as_bytes())
     }

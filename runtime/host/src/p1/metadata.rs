@@ -66,7 +66,8 @@ impl Guest {
                 ..status(Filetype::Directory, Fdflags::empty(), DIRECTORY_RIGHTS)
             },
             Entry::File(file) => {
-                let (handle, flags) = (file.handle, file.flags);
+                let handle = file.handle;
+                let flags = file.flags;
                 let mut files = self.guarded_files();
                 let mode = files.get_flags(handle.borrow()).await?;
                 let mut rights = FILE_RIGHTS;

@@ -96,7 +96,8 @@ impl Guest {
         subscriptions: GuestPtr<[Subscription]>,
         elapsed: Duration,
     ) -> Result<Vec<(Condition, Event)>> {
-        let (first, mut watched) = (subscriptions.as_ptr(), Vec::new());
+        let first = subscriptions.as_ptr();
+        let mut watched = Vec::new();
         let bytes = memory.as_cow(first.cast().as_array(subscriptions.len() * SUBSCRIPTION_BYTES as u32))?;
         for (at, bytes) in (0..).zip(bytes.as_chunks().0) {
             if input_of(bytes).and_then(|fd| self.descriptors.signals.get(fd)).is_some_and(|it| it.is_idle()) {
@@ -139,7 +140,8 @@ impl Guest {
 
     /// Returns the streams that are ready, sorted, if a condition is met. Otherwise it returns after the next wake-up.
     async fn wait(&mut self, watched: &[(Condition, Event)], elapsed: Duration) -> Option<Vec<(usize, Interest)>> {
-        let (mut timeout, mut keys) = (Duration::MAX, Vec::new());
+        let mut timeout = Duration::MAX;
+        let mut keys = Vec::new();
         for (condition, _) in watched {
             match *condition {
                 Condition::Elapsed(time) => timeout = timeout.min(time.saturating_sub(elapsed)),
@@ -149,8 +151,10 @@ impl Guest {
         keys.sort_unstable();
         keys.dedup();
         let Descriptors { entries, poller, signals, .. } = &mut self.descriptors;
-        let (mut streams, mut ready) = (Vec::new(), Vec::new());
-        let (mut unvisited, mut timer) = (Some(entries.iter_mut()), pin!(None));
+        let mut streams = Vec::new();
+        let mut ready = Vec::new();
+        let mut unvisited = Some(entries.iter_mut());
+        let mut timer = pin!(None);
         poll_fn(|cx| {
             let is_first = unvisited.is_some();
             if let Some(mut entries) = unvisited.take() {

@@ -83,8 +83,10 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>, module: &Module) -> wasm
 impl Guest {
     async fn call_socket(&mut self, memory: &mut GuestMemory<'_>, name: &str, arguments: &[u32]) -> Result<()> {
         let services = self.services.clone();
-        let (net, grants) = (&services.dialer.net, &*services.dialer.grants);
-        let (fd, word) = (Fd::from(arguments[0]), GuestPtr::<u32>::new);
+        let net = &services.dialer.net;
+        let grants = &*services.dialer.grants;
+        let fd = Fd::from(arguments[0]);
+        let word = GuestPtr::<u32>::new;
         match (name, arguments) {
             ("sock_open", &[family, kind, out]) => {
                 memory.write(word(out), self.insert(Entry::Socket(new_socket(family, kind)?))?.into())?;

@@ -13,7 +13,8 @@ use crate::socket::inputs::{Input, Inputs};
 
 impl Host for Guest {
     async fn poll(&mut self, pollables: Vec<Resource<DynPollable>>) -> wasmtime::Result<Vec<u32>> {
-        let (table, Inputs { poller, by_pollable, .. }) = (&mut self.table, &mut self.inputs);
+        let table = &mut self.table;
+        let Inputs { poller, by_pollable, .. } = &mut self.inputs;
         if by_pollable.is_unused() || pollables.is_empty() {
             return table.poll(pollables).await;
         }

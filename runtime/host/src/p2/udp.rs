@@ -197,7 +197,8 @@ impl HostIncomingDatagramStream for SocketsView<'_> {
     fn receive(&mut self, this: Resource<IncomingDatagrams>, max: u64) -> SocketResult<Vec<IncomingDatagram>> {
         let stream = self.table.get(&this)?;
         let max = usize::try_from(max).unwrap_or(usize::MAX).min(DATAGRAMS_MAX);
-        let (mut datagrams, mut bytes) = (Vec::new(), 0);
+        let mut datagrams = Vec::new();
+        let mut bytes = 0;
         while datagrams.len() < max && bytes < RECEIVE_BYTES_MAX {
             let Some((data, from)) = stream.socket.try_recv() else { break };
             // A connected socket hears its peer only.

@@ -366,7 +366,8 @@ impl HostTcpSocket for SocketsView<'_> {
         if !self.grants.allows_tcp_bind() {
             return Err(ErrorCode::AccessDenied.into());
         }
-        let (address, net) = (SocketAddr::from(address), self.net);
+        let address = SocketAddr::from(address);
+        let net = self.net;
         let socket = self.tcp(&this)?;
         match socket.state {
             State::Unbound => {

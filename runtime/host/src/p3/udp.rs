@@ -127,7 +127,8 @@ impl HostUdpSocket for SocketsView<'_> {
         if !self.grants.allows_address("udp", address.into()) {
             return Err(ErrorCode::AccessDenied.into());
         }
-        let (address, net) = (SocketAddr::from(address), self.net);
+        let address = SocketAddr::from(address);
+        let net = self.net;
         let socket = self.udp(&this)?;
         if socket.bound.is_some() {
             return Err(ErrorCode::InvalidState.into());
@@ -138,7 +139,8 @@ impl HostUdpSocket for SocketsView<'_> {
     }
 
     fn connect(&mut self, this: Resource<UdpSocket>, to: IpSocketAddress) -> SocketResult<()> {
-        let (net, grants) = (self.net, self.grants);
+        let net = self.net;
+        let grants = self.grants;
         let socket = self.udp(&this)?;
         let to = destination(socket.tunables.family, unmapped(to.into())?)?;
         if !grants.allows_address("udp", to) {

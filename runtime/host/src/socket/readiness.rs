@@ -106,7 +106,9 @@ mod tests {
 
     #[test]
     fn an_idle_connection_is_asked_again_only_after_a_wake_up_or_another_use() {
-        let (mut poller, task, mut kept) = (Poller::default(), Arc::<Task>::default(), Vec::new());
+        let mut poller = Poller::default();
+        let task = Arc::<Task>::default();
+        let mut kept = Vec::new();
         let signal = poller.signal();
         for resets in [false, false, true, false] {
             if resets {

@@ -59,7 +59,8 @@ impl ClientCertificate {
     fn load(&self, base: Arc<ClientConfig>) -> Result<Arc<ClientConfig>, String> {
         let (chain, chain_id) = self.chain.open(&self.files)?;
         let (key, key_id) = self.key.open(&self.files)?;
-        let (mut loaded, files) = (self.loaded.lock(), [chain_id, key_id]);
+        let mut loaded = self.loaded.lock();
+        let files = [chain_id, key_id];
         if let Some(loaded) = loaded.as_ref().filter(|it| it.files == files && Arc::ptr_eq(&it.base, &base)) {
             return Ok(loaded.config.clone());
         }

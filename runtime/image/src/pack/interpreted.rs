@@ -66,7 +66,8 @@ struct Entry {
 
 pub(super) fn pack(dir: &Path) -> Result<Upload, PackError> {
     let Description { runtime, name, args, env, dependencies, .. } = describe(&dir.join(DESCRIPTION))?;
-    let (runtime, entrypoint) = (dir.join(runtime), format!("bin/{name}.wasm"));
+    let runtime = dir.join(runtime);
+    let entrypoint = format!("bin/{name}.wasm");
     let source = runtime.join(PROGRAM);
     let source = source.canonicalize().map_err(reading(&source))?;
     let program = fs::read(&source).map_err(reading(&source))?;
@@ -98,7 +99,8 @@ fn describe(path: &Path) -> Result<Description, PackError> {
     let invalid = |why: String| reading(path)(io::Error::other(why));
     let text = fs::read(path).map_err(reading(path))?;
     let description: Description = serde_json::from_slice(&text).map_err(|error| invalid(error.to_string()))?;
-    let (dependencies, max) = (&description.dependencies, MOUNTED_LAYERS_MAX - 2);
+    let dependencies = &description.dependencies;
+    let max = MOUNTED_LAYERS_MAX - 2;
     if description.version != VERSION {
         return Err(invalid(format!("its version is {}, not {VERSION}; build it again", description.version)));
     }

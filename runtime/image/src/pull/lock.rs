@@ -165,7 +165,8 @@ impl LockedApp {
     }
 
     fn trigger_value(&self, kind: &str, name: &str) -> &Value {
-        let (only, of_kind) = (&self.metadata["trigger"], &self.metadata["triggers"][kind][name]);
+        let only = &self.metadata["trigger"];
+        let of_kind = &self.metadata["triggers"][kind][name];
         if of_kind.is_null() && only["type"] == kind { &only[name] } else { of_kind }
     }
 
@@ -349,6 +350,7 @@ fn static_response(config: &Value) -> Result<StaticResponse, String> {
             return Err(invalid(format!("the header `{}` is malformed", name.escape_debug())));
         }
     }
-    let (headers, body) = (headers.into_iter().collect(), body.unwrap_or_default());
+    let headers = headers.into_iter().collect();
+    let body = body.unwrap_or_default();
     Ok(StaticResponse { route: String::new(), status, headers, body })
 }

@@ -31,7 +31,8 @@ impl Pull<'_> {
         if size > IMAGE_BYTES_MAX {
             return Err(PullError::TooLarge { name: self.name.to_owned(), size });
         }
-        let (mut layers, mut limits) = (Vec::new(), LIMITS);
+        let mut layers = Vec::new();
+        let mut limits = LIMITS;
         for descriptor in descriptors {
             let layer = self.mounted_layer(descriptor, limits).await?;
             limits.unpacked_bytes = limits.unpacked_bytes.saturating_sub(layer.size);
@@ -55,7 +56,8 @@ impl Pull<'_> {
         }
         let (scratch, paths) = self.fetched(std::slice::from_ref(descriptor)).await?;
         let unpacked = self.unpack(scratch, move |dir| {
-            let (mut archive, all) = (Archive::open(paths, limits)?, dir.join("all"));
+            let mut archive = Archive::open(paths, limits)?;
+            let all = dir.join("all");
             // These layers have one fixed time. Web servers derive ETags from it, and would hide a change of a file.
             archive.keeps_times = false;
             let size = archive.unpack(dir, &all)?;

@@ -36,10 +36,13 @@ impl Pull<'_> {
                 "the programs of its Spin application total {bytes} bytes; the limit is {max}"
             )));
         }
-        let (mut all, mut files, mut directories) = (Vec::new(), Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut files = Vec::new();
+        let mut directories = Vec::new();
         for (component, spin) in locked.describe().map_err(refused)? {
             let mut parts = self.bare(program_of(&component, programs).map_err(refused)?).await?;
-            let (env, routes) = (component.env.into_iter().collect(), spin.routes.clone());
+            let env = component.env.into_iter().collect();
+            let routes = spin.routes.clone();
             parts.defaults = Defaults { env, routes, spin: Some(Arc::new(spin)), ..Defaults::default() };
             all.push(parts);
             files.push(component.files);
@@ -86,7 +89,9 @@ struct Content {
 
 /// What lies in layers, by digest: each is a file or an archive of files.
 fn contents(layers: Vec<(Descriptor, PathBuf)>, dir: &Path) -> Result<BTreeMap<String, Content>, ArchiveError> {
-    let (mut found, mut limits, mut files) = (BTreeMap::new(), LIMITS, FILES_MAX);
+    let mut found = BTreeMap::new();
+    let mut limits = LIMITS;
+    let mut files = FILES_MAX;
     for (number, (layer, at)) in layers.into_iter().enumerate() {
         if layer.media_type == SPIN_ARCHIVE {
             let unpacked = dir.join(format!("unpacked-{number}"));
@@ -184,7 +189,8 @@ mod tests {
         for name in ["a/b", "c"] {
             fs::write(dir.path().join(name), name).unwrap();
         }
-        let (mut found, mut more) = (BTreeMap::new(), 5);
+        let mut found = BTreeMap::new();
+        let mut more = 5;
         find(dir.path(), &mut found, &mut more).unwrap();
         assert_eq!((found.len(), more), (2, 2));
         assert!(find(dir.path(), &mut found, &mut more).is_err());

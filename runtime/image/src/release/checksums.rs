@@ -23,7 +23,8 @@ pub struct ReleaseKey {
 impl ReleaseKey {
     /// Parses a PEM public key.
     pub fn from_pem(pem: &[u8]) -> Result<Self, &'static str> {
-        let (key, der) = (PublicKey::from_pem(pem)?, SubjectPublicKeyInfoDer::from_pem_slice(pem));
+        let key = PublicKey::from_pem(pem)?;
+        let der = SubjectPublicKeyInfoDer::from_pem_slice(pem);
         let fingerprint = digest_of(&der.map_err(|_| "the public key is malformed")?).replace("sha256:", "");
         Ok(Self { key, pem: String::from_utf8_lossy(pem).into_owned(), fingerprint })
     }

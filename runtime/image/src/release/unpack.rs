@@ -46,7 +46,8 @@ fn write(binary: &mut dyn Read, size: u64, build: &Build, to: &Path) -> Result<S
     let failed = ReleaseError::io_at(to);
     to.parent().map_or(Ok(()), fs::create_dir_all).map_err(&failed)?;
     let mut file = NewFile::create(to, Access::Public).map_err(&failed)?;
-    let (mut hash, mut buffer) = (Sha256::new(), vec![0; CHUNK_BYTES as usize]);
+    let mut hash = Sha256::new();
+    let mut buffer = vec![0; CHUNK_BYTES as usize];
     for offset in (0..size).step_by(buffer.len()) {
         let chunk = &mut buffer[..CHUNK_BYTES.min(size - offset) as usize];
         binary.read_exact(chunk).map_err(|error| damaged(build, &error))?;

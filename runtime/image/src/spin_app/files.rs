@@ -126,7 +126,8 @@ impl Walk<'_> {
             if self.entries > ENTRIES_MAX {
                 return Err(format!("needs more than {ENTRIES_MAX} directory entries to be read; narrow it"));
             }
-            let (path, below) = (entry.path(), if is_recursive { parts } else { rest });
+            let path = entry.path();
+            let below = if is_recursive { parts } else { rest };
             if !part.matches(&entry.file_name().to_string_lossy()) {
                 continue;
             }

@@ -157,7 +157,8 @@ impl AppManifest {
     fn upgrade(old: Version1) -> Result<Self, String> {
         let Version1 { _version, name, version, description, authors, mut trigger, variables, component } = old;
         let Some(Value::String(kind)) = trigger.remove("type") else { return Err("`trigger` has no `type`".into()) };
-        let (mut triggers, mut components) = (Vec::new(), BTreeMap::new());
+        let mut triggers = Vec::new();
+        let mut components = BTreeMap::new();
         for mut table in component {
             let (Some(Value::String(id)), Some(Value::Table(mut own))) = (table.remove("id"), table.remove("trigger"))
             else {
@@ -173,7 +174,8 @@ impl AppManifest {
             add_component(&mut components, id, table)?;
         }
         let trigger = BTreeMap::from([(kind.clone(), trigger)]);
-        let (_targets, _tool) = (IgnoredAny, IgnoredAny);
+        let _targets = IgnoredAny;
+        let _tool = IgnoredAny;
         let application = Application { name, version, description, authors, trigger, _targets, _tool };
         Ok(Self { _version, application, variables, triggers: [(kind, triggers)].into(), components })
     }

@@ -125,7 +125,8 @@ async fn load(root: &Path, source: &Source, build: &Table) -> Result<Bytes, Stri
 
 /// Rust has renamed the target `wasm32-wasi`, so a current build of an old application is in another directory.
 fn newest_build(root: &Path, path: &str) -> PathBuf {
-    let (named, renamed) = (root.join(path), root.join(path.replace("/wasm32-wasi/", "/wasm32-wasip1/")));
+    let named = root.join(path);
+    let renamed = root.join(path.replace("/wasm32-wasi/", "/wasm32-wasip1/"));
     let modified = |path: &Path| path.metadata().and_then(|file| file.modified()).ok();
     if modified(&renamed) > modified(&named) { renamed } else { named }
 }

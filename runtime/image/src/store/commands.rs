@@ -22,7 +22,8 @@ impl Store {
 
     /// Stores the programs among an image's files, and returns their digests by name.
     pub(crate) async fn adopt_commands(&self, root: PathBuf) -> Result<BTreeMap<String, String>, PullError> {
-        let (store, dir) = (self.clone(), root.clone());
+        let store = self.clone();
+        let dir = root.clone();
         blocking(move || store.link_commands(&dir)).await.map_err(io_at(&root))
     }
 

@@ -117,7 +117,9 @@ impl Store {
         Box::pin(async move {
             let path = self.path(digest);
             let names = self.inner.dir.join(NAMES);
-            let (store, digest, target) = (self.clone(), digest.to_owned(), path.clone());
+            let store = self.clone();
+            let digest = digest.to_owned();
+            let target = path.clone();
             let removed = blocking(move || {
                 // Emptied last, when others have the lock again.
                 let unnamed = store.scratch()?;

@@ -156,7 +156,8 @@ fn link_container(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
     })?;
     l.func_wrap_async("[method]container.list-objects", |mut store: Store<'_>, (this,): (Of,)| {
         Box::new(async move {
-            let (container, charge) = (opened(&mut store, &this)?, store.data().memory.charge());
+            let container = opened(&mut store, &this)?;
+            let charge = store.data().memory.charge();
             let names = container.names().await.map_err(prose);
             handed(&mut store, names.and_then(|names| Names::new(names, &container, charge)))
         })

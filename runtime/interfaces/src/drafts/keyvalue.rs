@@ -172,7 +172,8 @@ fn list(
     this: &Of,
     query: Query,
 ) -> wasmtime::Result<impl Future<Output = Result<Page, Error>> + Send + use<>> {
-    let (Handle { bucket, listing }, charge) = (guest.table().get(this)?.clone(), guest.memory.charge());
+    let Handle { bucket, listing } = guest.table().get(this)?.clone();
+    let charge = guest.memory.charge();
     Ok(async move { listing.page(query, charge, bucket.keys()).await })
 }
 
@@ -300,7 +301,8 @@ fn link_atomics_draft2(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()
     l.func_wrap_async("[method]cas.current", |mut store: Store<'_>, (this,): (Resource<Cas>,)| {
         Box::new(async move {
             let Cas { bucket, key, .. } = store.data_mut().table().get(&this)?;
-            let (bucket, key) = (bucket.clone(), key.clone());
+            let bucket = bucket.clone();
+            let key = key.clone();
             let value = bucket.get(key).await;
             if let Ok(value) = &value {
                 store.data_mut().table().get_mut(&this)?.seen = seen(value.as_deref());

@@ -111,7 +111,8 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 /// Runs `change` on the instance's open spans, and makes the innermost one the parent of its outgoing requests.
 fn with_open_spans<T>(guest: &mut Guest, change: impl FnOnce(&mut Vec<Context>) -> T) -> T {
     let state = guest.state.get_or_init(Mutex::<OpenSpans>::default);
-    let (OpenSpans(open), outgoing): (_, &mut Outgoing) = (&mut *state.lock(), &mut guest.outgoing);
+    let OpenSpans(open): _ = &mut *state.lock();
+    let outgoing: &mut Outgoing = &mut guest.outgoing;
     // The parent differs from the one set below if the instance has moved on to another request.
     let current = outgoing.parent_span();
     if open.last() != current.as_ref() {
@@ -141,7 +142,8 @@ fn end_span(guest: &mut Guest, span: SpanData) -> Result<(), Loss> {
     }
     let workload = guest.net().workload();
     let owner = Owner { namespace: workload.namespace.clone(), name: workload.name.clone() };
-    let (pod, container) = (guest.net().identity().name.clone(), guest.about.container.clone());
+    let pod = guest.net().identity().name.clone();
+    let container = guest.about.container.clone();
     services.spans.record(owner, vec![("k8s.pod.name", pod), ("k8s.container.name", container)], span);
     Ok(())
 }
@@ -164,7 +166,8 @@ mod tests {
 
     #[test]
     fn the_span_limit_resets_each_second() {
-        let (mut telemetry, start) = (Telemetry::default(), Instant::now());
+        let mut telemetry = Telemetry::default();
+        let start = Instant::now();
         for (ms, admitted) in [(0, SPANS_PER_SECOND_MAX), (999, 0), (1000, SPANS_PER_SECOND_MAX)] {
             let now = start + Duration::from_millis(ms);
             assert_eq!((0..1000).filter(|_| telemetry.admits_span(now)).count(), admitted as usize, "{ms}");

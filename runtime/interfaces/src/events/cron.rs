@@ -149,7 +149,8 @@ mod tests {
             (-1_767_225_600, &[10, 20, 40, 50]),
             (-20, &[10, 20, 50]),
         ] {
-            let (began, mut runs) = (tokio::time::Instant::now(), Vec::new());
+            let began = tokio::time::Instant::now();
+            let mut runs = Vec::new();
             let clock = || {
                 let elapsed_ms = began.elapsed().as_millis() as u64;
                 (dhow_types::clocks::EARLIEST + elapsed_ms).shifted(if elapsed_ms > 25_000 { step_s * 1000 } else { 0 })

@@ -130,7 +130,8 @@ impl Source {
         events: mpsc::Receiver<Event>,
         task: impl FnOnce(Stop) -> F,
     ) -> Self {
-        let ((stop, stopped), mut tasks) = (oneshot::channel(), JoinSet::new());
+        let (stop, stopped) = oneshot::channel();
+        let mut tasks = JoinSet::new();
         tasks.spawn(metered(boxed(task(Stop(stopped)))));
         Self { name, concurrency, events, stop: Some(stop), outage: None, _task: tasks }
     }

@@ -119,7 +119,8 @@ async fn infer(guest: &mut Guest, model: &str, prompt: String, params: Option<Pa
 }
 
 async fn embed(guest: &mut Guest, model: &str, texts: Vec<String>) -> Result<Embeddings, Error> {
-    let (endpoint, count) = (admit(guest, model, texts.iter().map(String::len).sum())?, texts.len());
+    let endpoint = admit(guest, model, texts.iter().map(String::len).sum())?;
+    let count = texts.len();
     if count > TEXTS_MAX {
         return Err(Error::InvalidInput(format!("{count} texts exceed the limit of {TEXTS_MAX} for one call")));
     }
@@ -143,7 +144,8 @@ fn admit(guest: &Guest, model: &str, input_bytes: usize) -> Result<Endpoint, Err
 /// Sends a request, and returns the body of a successful response.
 #[expect(clippy::disallowed_methods, reason = "one for each container")]
 async fn post(guest: &mut Guest, endpoint: &Endpoint, path: &str, body: Vec<u8>) -> Result<Vec<u8>, Error> {
-    let (mut sent, mut received) = (guest.memory.charge(), guest.memory.charge());
+    let mut sent = guest.memory.charge();
+    let mut received = guest.memory.charge();
     if !sent.resize(body.len()) {
         return Err(Error::Runtime("the request does not fit into the container's memory limit".to_owned()));
     }

@@ -150,7 +150,8 @@ impl<C: Connection> Pool<C> {
 
     /// Returns when the next connection expires.
     fn close_expired(&self) -> Option<Instant> {
-        let (mut idle, now) = (self.idle.lock(), Instant::now());
+        let mut idle = self.idle.lock();
+        let now = Instant::now();
         idle.queue.retain(|idle| idle.expires > now);
         if idle.queue.is_empty() {
             idle.reaper = None;
@@ -227,7 +228,8 @@ mod tests {
     async fn only_a_released_and_usable_connection_with_the_same_key_is_reused() {
         let fixture = Fixture::default();
         fixture.get(1).await.unwrap().release();
-        let (other, mut same) = (fixture.get(2).await.unwrap(), fixture.get(1).await.unwrap());
+        let other = fixture.get(2).await.unwrap();
+        let mut same = fixture.get(1).await.unwrap();
         assert_eq!(fixture.open(), 2);
         drop(other);
         assert_eq!(fixture.open(), 1);
@@ -260,9 +262,11 @@ mod tests {
             ([&[0, 1], &[1, 0]], OPEN_MAX + 1),
             ([&[0, 0, 1], &[1, 1, 0]], OPEN_MAX + 1),
         ] {
-            let (pools, turns) = (&[Fixture::default(), Fixture::default()], &Arc::<slots::Turns>::default());
+            let pools = &[Fixture::default(), Fixture::default()];
+            let turns = &Arc::<slots::Turns>::default();
             let instance = |number: usize| async move {
-                let (holder, mut leases) = (Holder::new(turns.clone()), Vec::new());
+                let holder = Holder::new(turns.clone());
+                let mut leases = Vec::new();
                 for pool in orders[number % 2].iter().map(|at: &usize| &pools[*at]) {
                     leases.push(pool.hold(&holder).await?);
                     assert!(pool.open() <= open_max, "{orders:?}");
@@ -277,7 +281,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn concurrent_calls_of_an_instance_share_a_bounded_reserve() {
-        let (fixture, holder) = (Fixture::default(), Holder::new(Arc::default()));
+        let fixture = Fixture::default();
+        let holder = Holder::new(Arc::default());
         let mut others = fixture.get_many(1, OPEN_MAX).await;
         let calls = futures_util::future::join_all((0..OPEN_MAX).map(|_| fixture.hold(&holder)));
         let (leases, ()) = tokio::join!(biased; calls, async { drop(others.pop()) });

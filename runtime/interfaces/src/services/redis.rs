@@ -169,7 +169,9 @@ impl Functions<'_> {
         Result<R, UnversionedError>: Lower,
     {
         let start = move |guest: &mut Guest, params| {
-            let ((address, command), services, holder) = (encode(params), guest.services.clone(), Holder::of(guest));
+            let (address, command) = encode(params);
+            let services = guest.services.clone();
+            let holder = Holder::of(guest);
             Ok(async move { decoded(Session::open(services, holder, address).await?.call(command).await, decode) })
         };
         define(&mut self.0, name, Wasi::P2, start, |_, result| Ok(result.map_err(|_| UnversionedError::Error)))
@@ -223,7 +225,8 @@ fn decode_bytes(reply: Value) -> Result<Option<Vec<u8>>, Failure> {
 
 /// Flattens nested arrays, as Spin does.
 fn decode_elements(reply: Value) -> Result<Vec<Element>, Failure> {
-    let (mut elements, mut stack) = (Vec::new(), vec![reply]);
+    let mut elements = Vec::new();
+    let mut stack = vec![reply];
     while let Some(value) = stack.pop() {
         elements.push(match value {
             Value::Nil => Element::Nil,

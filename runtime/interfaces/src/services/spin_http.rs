@@ -134,7 +134,8 @@ async fn read_body(
     if body.size_hint().lower() > BODY_BYTES_MAX as u64 {
         return Ok(Err(Unread::TooLarge));
     }
-    let (mut body, mut bytes) = (pin!(body), Vec::new());
+    let mut body = pin!(body);
+    let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await.map(Result::ok) {
         let Some(frame) = frame else { return Ok(Err(Unread::Interrupted)) };
         let Ok(chunk) = frame.into_data() else { continue };

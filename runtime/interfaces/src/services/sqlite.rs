@@ -234,7 +234,8 @@ fn link_unversioned(l: &mut LinkerInstance<'_, Guest>) -> wasmtime::Result<()> {
         })
     })?;
     l.func_wrap("close", |mut store: Store<'_>, (this,): (u32,)| {
-        let (table, this) = (store.data_mut().table(), Resource::<Numbered>::new_own(this));
+        let table = store.data_mut().table();
+        let this = Resource::<Numbered>::new_own(this);
         // `delete` removes an entry of any type before it checks the type.
         if table.get(&this).is_ok() {
             table.delete(this)?;

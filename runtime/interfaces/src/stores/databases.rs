@@ -144,7 +144,8 @@ impl Stores {
 
     /// Returns the database of a label. `None` if its directory does not exist and cannot be created.
     pub(crate) fn labeled_database(&self, label: &str) -> io::Result<Option<DatabaseFile>> {
-        let (name, is_own_volume) = (encode(label)?, label == DEFAULT || self.volumes.contains_key(label));
+        let name = encode(label)?;
+        let is_own_volume = label == DEFAULT || self.volumes.contains_key(label);
         let below: &[&str] = if is_own_volume { &[SQLITE] } else { &[NAMED, &name] };
         let mount = self.location(label).and_then(|location| self.mount_of(&location));
         Ok(self.open(SQLITE, label)?.map(|dir| DatabaseFile::hidden(dir, mount, below)))

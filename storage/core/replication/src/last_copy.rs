@@ -22,7 +22,8 @@ impl LastCopy {
     ///
     /// A stale copy counts too: while no current one is available, it may be the newest data that is left.
     pub fn on(node: &str, volume: &Value, node_named: impl Fn(&str) -> Option<Value>) -> Option<Self> {
-        let (spec, annotations) = (&volume["spec"], &volume["metadata"]["annotations"]);
+        let spec = &volume["spec"];
+        let annotations = &volume["metadata"]["annotations"];
         if volume["status"]["phase"] == "Released" && spec["persistentVolumeReclaimPolicy"] == "Delete" {
             return None;
         }

@@ -115,17 +115,19 @@ mod tests {
 
     /// Returns the lineage and the position after a run of `changes` that began at `from`.
     fn after((known, from): &(Lineage, Point), id: u64, epoch: u64, is_proven: bool, changes: Seq) -> (Lineage, Point) {
-        let (mut lineage, record) = (known.clone(), Record { epoch, ..Record::new(NodeName::new("a"), [], 1, 0) });
+        let mut lineage = known.clone();
+        let record = Record { epoch, ..Record::new(NodeName::new("a"), [], 1, 0) };
         let run = lineage.begin(*from, &record, is_proven, id << 1);
         (lineage, Point { run, seq: changes })
     }
 
     #[test]
     fn data_is_covered_by_its_descendants_and_by_a_proven_later_primary() {
-        let (foreign, released) =
-            ((Lineage::default(), Point::FOREIGN), (Lineage::default(), Point { run: 3, seq: 9 }));
+        let foreign = (Lineage::default(), Point::FOREIGN);
+        let released = (Lineage::default(), Point { run: 3, seq: 9 });
         let first = |changes| after(&foreign, 1, 1, false, changes);
-        let (failover, rollback) = (after(&first(5), 2, 2, true, 1), after(&first(5), 3, 2, false, 1));
+        let failover = after(&first(5), 2, 2, true, 1);
+        let rollback = after(&first(5), 3, 2, false, 1);
         let distant = (0..=RUNS_MAX as u64).fold(first(5), |data, id| after(&data, 10 + id, 1, false, 1));
         for (case, primary, data, is_covered) in [
             ("same run", &first(9), first(5), true),

@@ -206,7 +206,8 @@ impl Primary {
     }
 
     fn keep_links(&mut self, record: &Record, out: &mut Vec<Out>) {
-        let (now, is_same_epoch) = (self.now, self.epoch == record.epoch);
+        let now = self.now;
+        let is_same_epoch = self.epoch == record.epoch;
         if !is_same_epoch {
             (self.epoch, self.since) = (record.epoch, now);
         }

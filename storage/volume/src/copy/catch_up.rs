@@ -168,7 +168,8 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         (self.send)(Frame::Begin { root: self.tree.root, mode: self.tree.node(self.tree.root).mode })?;
         let mut seen = BTreeSet::new();
         for (dir, name, file) in self.tree.walk() {
-            let (entry, node) = (Entry { dir, name: name.to_owned() }, self.tree.node(file));
+            let entry = Entry { dir, name: name.to_owned() };
+            let node = self.tree.node(file);
             let change = if seen.insert(file) {
                 Change::Create { entry, file, kind: node.kind.clone(), mode: node.mode }
             } else {
@@ -218,7 +219,8 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
     }
 
     fn send_node(&mut self, walk: &mut Walk<'_>, step: &Step, base: FileId, is_expected: bool) -> Result<()> {
-        let (file, is_file) = (step.file, self.tree.node(step.file).is_file());
+        let file = step.file;
+        let is_file = self.tree.node(step.file).is_file();
         let opened = walk.open(step, if is_file { OFlags::RDONLY } else { OFlags::PATH })?;
         let Some((opened, metadata)) = opened.filter(|(_, metadata)| metadata.is_file() == is_file) else {
             return Ok(());
@@ -288,7 +290,8 @@ impl<C: FnMut() -> io::Result<Vec<Record>>, S: FnMut(Frame) -> Result<()>> Sende
         let mut from = 0;
         while let Some(block) = old.next_block(opened, from, len) {
             from = block + 1;
-            let (start, old_sum) = (block * BLOCK_BYTES, old.sums.get(&block).copied());
+            let start = block * BLOCK_BYTES;
+            let old_sum = old.sums.get(&block).copied();
             let replaces = old_sum.is_some_and(|sum| sum != DAMAGED);
             let read = self.source.read(Block { file: opened, name: &step.name, start, replaces }, &mut self.buffer)?;
             let bytes = &self.buffer[..read];

@@ -52,18 +52,22 @@ impl Checkpoint {
         if crc32c::crc32c(body) != u32::from_le_bytes(*crc) {
             return Err(CopyError::Refused("wrong checksum"));
         }
-        let (complete, position) = (input.u8()? != 0, Position { epoch: input.u64()?, seq: input.u64()? });
+        let complete = input.u8()? != 0;
+        let position = Position { epoch: input.u64()?, seq: input.u64()? };
         let head = Head { position: complete.then_some(position), salt: input.u64()?, log_bytes: input.u64()? };
         let next_stored = Stored(input.u64()?);
         let mut tree = Tree::new(input.file()?, input.u32()?, Stored(1));
-        let (mut times, mut contents) = (vec![(tree.root, input.time()?)], Contents::new());
+        let mut times = vec![(tree.root, input.time()?)];
+        let mut contents = Contents::new();
         while !input.0.is_empty() {
-            let (entry, file) = (input.entry()?, input.file()?);
+            let entry = input.entry()?;
+            let file = input.file()?;
             if tree.get(file).is_some() {
                 tree.apply(&Change::Link { entry, file }, UNIX_EPOCH, limits)?;
                 continue;
             }
-            let (kind, mode) = (input.kind()?, input.u32()?);
+            let kind = input.kind()?;
+            let mode = input.u32()?;
             times.push((file, input.time()?));
             let is_file = kind == Kind::File;
             tree.apply(&Change::Create { entry, file, kind, mode }, UNIX_EPOCH, limits)?;
@@ -81,7 +85,8 @@ impl Checkpoint {
 
 pub(super) fn encode(head: Head, tree: &Tree, contents: &Contents) -> Vec<u8> {
     let mut out = MAGIC.to_vec();
-    let (Position { epoch, seq }, root) = (head.position.unwrap_or_default(), tree.node(tree.root));
+    let Position { epoch, seq } = head.position.unwrap_or_default();
+    let root = tree.node(tree.root);
     out.put_slice(&[FORMAT, head.position.is_some().into()]);
     for number in [epoch, seq, head.salt, head.log_bytes, tree.next_stored.0, tree.root.0] {
         out.put_u64_le(number);

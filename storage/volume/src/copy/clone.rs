@@ -104,7 +104,9 @@ fn read_frames(input: &mut dyn Read, accept: &mut dyn FnMut(&Frame) -> Result<()
     let mut start = [0; MAGIC.len() + 1];
     read(&mut start)?;
     Reader(start.strip_prefix(MAGIC).ok_or(CopyError::Refused("not an archive of a volume"))?).format()?;
-    let (mut header, mut body, mut crc) = ([0; 8], Vec::new(), 0);
+    let mut header = [0; 8];
+    let mut body = Vec::new();
+    let mut crc = 0;
     loop {
         read(&mut header)?;
         let mut fields = Reader(&header);

@@ -100,7 +100,8 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn time(&mut self) -> Result<SystemTime> {
-        let (seconds, nanos) = (i64::from_le_bytes(self.array()?), self.u32()?);
+        let seconds = i64::from_le_bytes(self.array()?);
+        let nanos = self.u32()?;
         let whole = Duration::from_secs(seconds.unsigned_abs());
         let time = if seconds < 0 { UNIX_EPOCH.checked_sub(whole) } else { UNIX_EPOCH.checked_add(whole) };
         time.filter(|_| i128::from(nanos) < NANOS_PER_SECOND)

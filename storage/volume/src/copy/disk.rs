@@ -38,7 +38,8 @@ pub(super) fn write_at(file: &File, bytes: &[u8], offset: u64) -> io::Result<()>
 /// Frees the pages that `zeros` cover, which start at a page and end at one or at the end of the file.
 pub(super) fn write_hole(file: &File, zeros: &[u8], offset: u64) -> io::Result<()> {
     step(Step::Change)?;
-    let (flags, len) = (FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, zeros.len() as u64);
+    let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    let len = zeros.len() as u64;
     match rustix::io::retry_on_intr(|| rustix::fs::fallocate(file, flags, offset, len.next_multiple_of(PAGE_BYTES))) {
         Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS) => data_in(file, offset..offset + len)
             .try_for_each(|data| file.write_all_at(&zeros[..(data.end - data.start) as usize], data.start)),

@@ -148,7 +148,8 @@ impl Files {
         sys::linkat(dir, name, &self.dir, Self::name(stored), AtFlags::empty())?;
         self.is_dir_dirty = true;
         self.content(stored).len = len;
-        let (mut blocks, mut from) = (BTreeSet::new(), 0);
+        let mut blocks = BTreeSet::new();
+        let mut from = 0;
         while let Some(block) = self.next_block(stored, from)? {
             blocks.insert(block);
             from = block + 1;
@@ -166,7 +167,8 @@ impl Files {
 
     /// Asks the file system which pages of a file hold data.
     pub(super) fn pages(&mut self, stored: Stored, len: u64) -> io::Result<Pages> {
-        let (file, mut pages) = (self.file(stored)?, Pages::hole(len));
+        let file = self.file(stored)?;
+        let mut pages = Pages::hole(len);
         for data in disk::data_in(file, 0..len) {
             pages.mark(data.start / PAGE_BYTES..data.end.div_ceil(PAGE_BYTES), true);
         }
@@ -202,7 +204,8 @@ impl Files {
 
     /// Restores the length of a settled file, and marks the blocks that it lost.
     pub(super) fn check_len(&mut self, stored: Stored) -> io::Result<()> {
-        let (expected, file) = (self.content(stored).len, self.file(stored)?);
+        let expected = self.content(stored).len;
+        let file = self.file(stored)?;
         let found = file.metadata()?.len();
         if found != expected {
             disk::set_len(file, expected)?;
@@ -258,7 +261,8 @@ impl Files {
     }
 
     fn open_file(&mut self, stored: Stored) -> io::Result<File> {
-        let (name, mode) = (Self::name(stored), Mode::RUSR | Mode::WUSR);
+        let name = Self::name(stored);
+        let mode = Mode::RUSR | Mode::WUSR;
         let open =
             |flags| sys::openat(&self.dir, &name, OFlags::RDWR | OFlags::NOFOLLOW | OFlags::CLOEXEC | flags, mode);
         let opened = match open(OFlags::empty()) {
@@ -274,9 +278,11 @@ impl Files {
     }
 
     fn write(&mut self, stored: Stored, offset: u64, bytes: &[u8]) -> io::Result<()> {
-        let (end, len) = (offset + bytes.len() as u64, self.content(stored).len);
+        let end = offset + bytes.len() as u64;
+        let len = self.content(stored).len;
         for block in offset / BLOCK_BYTES..end.div_ceil(BLOCK_BYTES) {
-            let (start, block_end) = (block * BLOCK_BYTES, (block + 1) * BLOCK_BYTES);
+            let start = block * BLOCK_BYTES;
+            let block_end = (block + 1) * BLOCK_BYTES;
             if offset <= start && end >= block_end.min(len) {
                 let whole = &bytes[(start - offset) as usize..(block_end.min(end) - offset) as usize];
                 self.content(stored).set(block, checksum(whole));
@@ -286,7 +292,8 @@ impl Files {
             }
         }
         self.content(stored).len = len.max(end);
-        let (file, runs) = (self.file(stored)?, runs(offset, bytes, len));
+        let file = self.file(stored)?;
+        let runs = runs(offset, bytes, len);
         if end > len && runs.last().is_some_and(|run| !run.is_data) {
             disk::set_len(file, end)?;
         }

@@ -140,7 +140,8 @@ fn put_change(out: &mut Vec<u8>, change: &Change) {
 }
 
 fn read_change(input: &mut Reader<'_>) -> Result<Change> {
-    let (tag, file) = (input.u8()?, input.file()?);
+    let tag = input.u8()?;
+    let file = input.file()?;
     Ok(match tag {
         0 => Change::Create { file, entry: input.entry()?, kind: input.kind()?, mode: input.u32()? },
         1 => Change::Link { file, entry: input.entry()? },

@@ -80,7 +80,8 @@ impl Log {
             self.written = record.end;
         }
         let mut buffer = vec![0; SEARCH_BYTES];
-        let (rest, salt) = (self.read_at(&mut buffer, self.written)?, self.salt.to_le_bytes());
+        let rest = self.read_at(&mut buffer, self.written)?;
+        let salt = self.salt.to_le_bytes();
         for (distance, _) in rest.array_windows().enumerate().filter(|(_, window)| **window == salt) {
             if self.read(self.written + distance as u64)?.is_some_and(|later| later.synced > self.written) {
                 return Err(DAMAGED);
@@ -129,7 +130,9 @@ impl Log {
         let mut header = [0; HEADER_BYTES];
         let complete = self.read_at(&mut header, offset)?.len() == HEADER_BYTES;
         let mut fields = Reader(&header);
-        let (salt, crc, len) = (fields.u64()?, fields.u32()?, fields.u32()? as usize);
+        let salt = fields.u64()?;
+        let crc = fields.u32()?;
+        let len = fields.u32()? as usize;
         if !complete || salt != self.salt || len > FRAME_BYTES_MAX {
             return Ok(None);
         }
@@ -138,7 +141,8 @@ impl Log {
         if body.len() < len || crc32c::crc32c_append(crc32c::crc32c(&header[12..]), body) != crc {
             return Ok(None);
         }
-        let (synced, target) = (fields.u64()?, fields.u64()?);
+        let synced = fields.u64()?;
+        let target = fields.u64()?;
         Ok(Some(Logged {
             frame: Frame::decode(body).map_err(|_| DAMAGED)?,
             target: (target != 0).then_some(Stored(target)),

@@ -21,9 +21,11 @@ pub(super) struct Run {
 /// Splits a write to a file that has the length `len` before it.
 pub(super) fn runs(offset: u64, bytes: &[u8], len: u64) -> Vec<Run> {
     static ZEROS: [u8; PAGE_BYTES as usize] = [0; PAGE_BYTES as usize];
-    let (mut runs, end) = (Vec::<Run>::new(), offset.saturating_add(bytes.len() as u64));
+    let mut runs = Vec::<Run>::new();
+    let end = offset.saturating_add(bytes.len() as u64);
     for page in pages_of(offset, bytes.len()) {
-        let (page_start, page_end) = (page * PAGE_BYTES, (page + 1).saturating_mul(PAGE_BYTES));
+        let page_start = page * PAGE_BYTES;
+        let page_end = (page + 1).saturating_mul(PAGE_BYTES);
         let part = page_start.saturating_sub(offset) as usize..(page_end.min(end) - offset) as usize;
         let is_whole = offset <= page_start && end >= page_end.min(len);
         let is_data = !is_whole || bytes[part.clone()] != ZEROS[..part.len()];
@@ -64,7 +66,8 @@ impl Pages {
     /// Returns the size after a write or an extension, which results in the length `len`.
     pub(super) fn bytes_after(&self, len: u64, runs: &[Run]) -> u64 {
         let partial = len / PAGE_BYTES;
-        let (mut count, mut has_partial) = (self.count, self.has(partial));
+        let mut count = self.count;
+        let mut has_partial = self.has(partial);
         for run in runs {
             for page in run.pages.clone() {
                 count = count + u64::from(run.is_data) - u64::from(self.has(page));
@@ -89,9 +92,11 @@ impl Pages {
 
     pub(super) fn mark(&mut self, mut pages: Range<u64>, is_data: bool) {
         while !pages.is_empty() {
-            let (index, bit) = (pages.start / WORD_PAGES, pages.start % WORD_PAGES);
+            let index = pages.start / WORD_PAGES;
+            let bit = pages.start % WORD_PAGES;
             let bits = (pages.end - pages.start).min(WORD_PAGES - bit);
-            let (old, mask) = (self.word(index), (u64::MAX >> (WORD_PAGES - bits)) << bit);
+            let old = self.word(index);
+            let mask = (u64::MAX >> (WORD_PAGES - bits)) << bit;
             let new = if is_data { old | mask } else { old & !mask };
             self.count = self.count + u64::from(new.count_ones()) - u64::from(old.count_ones());
             match (index, new) {

@@ -35,7 +35,8 @@ pub(super) fn build(tree: &Tree, files: &Files, scratch: &Path) -> io::Result<Pa
     }
     let sync_each = tree.nodes().filter(|(_, node)| node.is_dir()).count() <= DIR_SYNCS_MAX;
     // Only the current directory is open, so depth costs neither descriptors nor stack.
-    let (mut current, mut ancestors) = (File::open(&path)?, vec![tree.root]);
+    let mut current = File::open(&path)?;
+    let mut ancestors = vec![tree.root];
     let leave = |dir: &File, node: &Node| -> io::Result<File> {
         let parent = open_dir(dir, "..".as_ref())?;
         sys::futimens(dir, &times(node))?;

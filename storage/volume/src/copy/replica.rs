@@ -293,7 +293,8 @@ impl Replica {
     }
 
     fn recover(&mut self, head: Head) -> Result<()> {
-        let (tree, appended) = (&mut self.tree, &mut self.appended);
+        let tree = &mut self.tree;
+        let appended = &mut self.appended;
         self.log.recover(|frame| match frame {
             Frame::Change(record) => advance(tree, appended, record, Limits::NONE).map(drop),
             // The checkpoint's tree already includes the changes of a catch-up.

@@ -88,7 +88,8 @@ impl<'a> Walk<'a> {
     /// Opens the directory that holds a step's name. It is reached from the previous one, so that a pass takes linear time
     /// at any depth.
     pub(super) fn dir(&mut self, step: &Step) -> rustix::io::Result<&File> {
-        let (mut path, mut at) = (Vec::new(), self.names[step.index].0);
+        let mut path = Vec::new();
+        let mut at = self.names[step.index].0;
         // A parent has a lower index than its children, so this ends at the common ancestor.
         loop {
             if self.lost.contains(&at) {
@@ -154,7 +155,8 @@ pub(super) fn survey(
     let root_id = FileId(root.metadata()?.ino());
     let mut nodes = BTreeMap::new();
     for _ in 0..PASSES_MAX {
-        let (mut walk, mut complete) = (Walk::new(root, root_id), true);
+        let mut walk = Walk::new(root, root_id);
+        let mut complete = true;
         while let Some(step) = walk.next() {
             if !nodes.contains_key(&step.file) {
                 complete = false;
@@ -245,7 +247,8 @@ fn replay(nodes: &mut BTreeMap<FileId, Found>, change: &Change) {
 
 fn into_tree(mut nodes: BTreeMap<FileId, Found>, root: FileId, limits: Limits) -> Result<Tree> {
     let top = nodes.remove(&root).ok_or_else(unstable)?;
-    let (mut tree, mut pending) = (Tree::new(root, top.mode, Stored(1)), vec![(root, top.entries)]);
+    let mut tree = Tree::new(root, top.mode, Stored(1));
+    let mut pending = vec![(root, top.entries)];
     while let Some((dir, entries)) = pending.pop() {
         for (name, file) in entries {
             let entry = Entry { dir, name };

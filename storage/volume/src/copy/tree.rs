@@ -184,7 +184,8 @@ impl Tree {
         {
             return Err(Refused("a symbolic link has an invalid target"));
         }
-        let (target_bytes, modified) = (target_bytes(&node.kind), node.modified);
+        let target_bytes = target_bytes(&node.kind);
+        let modified = node.modified;
         self.check_new(entry, target_bytes, limits)?;
         self.text_bytes += target_bytes;
         self.next_stored.0 += 1;
@@ -220,7 +221,8 @@ impl Tree {
     fn modify(&mut self, file: FileId, change: &Change, modified: SystemTime, limits: Limits) -> Result<Effect> {
         // A guest can still write to a file that has no name in the volume.
         let Some(node) = self.nodes.get_mut(&file) else { return Ok(Effect::None) };
-        let (old_len, others) = (node.pages.len(), self.bytes - node.pages.bytes());
+        let old_len = node.pages.len();
+        let others = self.bytes - node.pages.bytes();
         let (len, runs) = match (change, &node.kind) {
             (Change::Write { offset, bytes, .. }, Kind::File) => {
                 (old_len.max(offset.saturating_add(bytes.len() as u64)), runs(*offset, bytes, old_len))

@@ -36,12 +36,15 @@ impl Reach {
     pub(super) fn of(dir: BorrowedFd<'_>, path: &Path) -> io::Result<Self> {
         let place = Place::find(dir, trimmed(path))?;
         let file = sys::openat(&place, &place.name, OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC, Mode::empty())?;
-        let (stat, own) = (sys::fstat(&file)?, path_of(file.as_fd()));
+        let stat = sys::fstat(&file)?;
+        let own = path_of(file.as_fd());
         let is_dir = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
         if stat.st_nlink > 1 && !is_dir {
             return Ok(Self::Unknown);
         }
-        let (target, mut writers, mut is_open) = (own.read_link()?, Vec::new(), false);
+        let target = own.read_link()?;
+        let mut writers = Vec::new();
+        let mut is_open = false;
         for entry in std::fs::read_dir("/proc/self/fd")? {
             let link = entry?.path();
             // Paths are compared, because `stat` could wait for another Pod's file server.

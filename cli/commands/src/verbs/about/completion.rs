@@ -26,7 +26,8 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
-    let (shells, mut script) = (Shells::builtins(), Vec::new());
+    let shells = Shells::builtins();
+    let mut script = Vec::new();
     let shell = shells.completer(&args.shell.to_string()).ok_or_else(|| anyhow::anyhow!("unsupported shell"))?;
     shell.write_registration(SHELL_ENV, "dhow", "dhow", "dhow", &mut script)?;
     if args.shell == Shell::Zsh {

@@ -240,7 +240,8 @@ async fn checked_download<'a>(
         return Ok(content);
     }
     let (send, mut pieces) = tokio::sync::mpsc::channel(PIECES_QUEUE_MAX);
-    let (runtime, aborts) = (tokio::runtime::Handle::current(), if_incomplete == IfIncomplete::Abort);
+    let runtime = tokio::runtime::Handle::current();
+    let aborts = if_incomplete == IfIncomplete::Abort;
     let checking = tokio::task::spawn_blocking(move || {
         let next = async |content: &mut BoxStream<'static, io::Result<Bytes>>| {
             let piece = tokio::select! {
@@ -312,7 +313,8 @@ async fn write(path: &Path, content: impl Stream<Item = io::Result<Bytes>>) -> a
     let writing = || format!("writing `{}`", path.display());
     // All secrets of the cluster are in it.
     let mut file = output::Target::open(path).with_context(writing)?;
-    let (mut content, mut size) = (std::pin::pin!(content), 0);
+    let mut content = std::pin::pin!(content);
+    let mut size = 0;
     while let Some(data) = content.try_next().await? {
         size += u64::try_from(data.len())?;
         tokio::task::block_in_place(|| file.write_all(&data)).with_context(writing)?;

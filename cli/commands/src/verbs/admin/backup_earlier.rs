@@ -56,7 +56,8 @@ pub(super) async fn written(place: &Path) -> anyhow::Result<Option<Time>> {
 
 /// Adds the volumes that a new backup has skipped from the one at `place`.
 pub(super) fn fill_in(mut new: Content, earlier: Arc<VolumeIndex>, place: PathBuf, if_damaged: IfDamaged) -> Content {
-    let ((send, mut pieces), runtime) = (tokio::sync::mpsc::channel(1), tokio::runtime::Handle::current());
+    let (send, mut pieces) = tokio::sync::mpsc::channel(1);
+    let runtime = tokio::runtime::Handle::current();
     // It ends when its pieces are no longer taken.
     drop(tokio::task::spawn_blocking(move || {
         let mut input = PieceReader::new(|| {

@@ -33,7 +33,8 @@ async fn in_bucket(backup: &Object, root: &str, folder: &str) -> anyhow::Result<
 
 /// Lists a download of the folders.
 fn on_disk(root: &str) -> anyhow::Result<Vec<String>> {
-    let (root, mut keys) = (format!("{root}/"), Vec::new());
+    let root = format!("{root}/");
+    let mut keys = Vec::new();
     for pattern in ["*/*", "*/volumes/*/*"] {
         let paths = glob::glob(&format!("{}{pattern}", glob::Pattern::escape(&root)))?.flatten();
         keys.extend(paths.filter_map(|path| Some(path.to_str()?.strip_prefix(&root)?.to_owned())));

@@ -78,7 +78,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         Action::Approve(target) => (target, Operation::Approve, "approved"),
         Action::Undo(target) => (target, Operation::Undo, "rolling back"),
     };
-    let (session, label) = (global.session()?, target.rollout);
+    let session = global.session()?;
+    let label = target.rollout;
     let rollout = parse_rollout(&label, &session.namespace)?;
     let mut subject = None;
     let changed = fleet::operate(&session.client, &rollout, operation, &mut subject).await;
@@ -125,7 +126,8 @@ async fn push(dir: &Path, key: Option<&Path>, global: &Global) -> anyhow::Result
 }
 
 async fn restart(name: &str, global: &Global) -> anyhow::Result<()> {
-    let (client, path) = (global.session()?.client, resource_path("", "v1", "nodes", None, Some(name)));
+    let client = global.session()?.client;
+    let path = resource_path("", "v1", "nodes", None, Some(name));
     let node = Node::of(&client.get(&path).await?, None);
     if let Some(why) = node.unable {
         bail!("node `{name}` cannot be restarted from the cluster: {why}\nhint: restart it on its machine");

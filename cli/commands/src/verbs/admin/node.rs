@@ -90,7 +90,8 @@ async fn revoke(client: &Client, name: &str) -> anyhow::Result<()> {
     let escaped = escape(name);
     // First, so that the agent cannot register again. This also ends its links, whatever happens to the objects.
     let answer = client.delete(&format!("/dhow/v1/nodes/{escaped}"), None).await?;
-    let (node, pods) = (delete_node(client, &escaped).await, delete_pods(client, &escaped).await);
+    let node = delete_node(client, &escaped).await;
+    let pods = delete_pods(client, &escaped).await;
     for doubt in members::unconfirmed(&answer) {
         output::note(format!("warning: {doubt}"));
     }

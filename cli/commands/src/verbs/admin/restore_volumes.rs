@@ -92,8 +92,12 @@ pub(super) async fn run(args: &Args, place: &Path, global: &Global) -> anyhow::R
     let (input, _) = backup_place::open(place).await?;
     let client = &global.session()?.client;
     let mut backup = open(input)?;
-    let (mut unseen, mut failures, mut failed) = (args.claims.clone(), 0, None::<(VolumeName, anyhow::Error)>);
-    let (mut damage, mut kept, mut skipped) = (None, BTreeMap::new(), Skipped::new());
+    let mut unseen = args.claims.clone();
+    let mut failures = 0;
+    let mut failed = None::<(VolumeName, anyhow::Error)>;
+    let mut damage = None;
+    let mut kept = BTreeMap::new();
+    let mut skipped = Skipped::new();
     loop {
         match damage.take() {
             // The damaged part was not one of the selected volumes, or its failure has been counted.

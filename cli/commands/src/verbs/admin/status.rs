@@ -112,7 +112,8 @@ async fn has_sites(client: &Client) -> bool {
 
 /// Reads a list of members from a control node that has a leader, if there is one: one that is cut off knows little.
 pub(super) async fn from_majority(client: &Client, path: &str) -> Result<Tree, ClientError> {
-    let (first, mut asked) = (client.get(path).await?, vec![client.current_server()]);
+    let first = client.get(path).await?;
+    let mut asked = vec![client.current_server()];
     while first["leader"].is_null() && asked.len() < client.server_count() {
         client.fail_over();
         match client.get(path).await {

@@ -108,7 +108,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
 async fn create(session: &Session, options: Create) -> anyhow::Result<()> {
     let Create { hours, agent, control, name, once, pending, site, node_labels, node_taints } = options;
     let of_site = site.iter().map(|name| format!("{}={name}", site::LABEL));
-    let (labels, taints) = (of_site.chain(node_labels).collect::<Vec<_>>().join(","), node_taints.join(","));
+    let labels = of_site.chain(node_labels).collect::<Vec<_>>().join(",");
+    let taints = node_taints.join(",");
     let enrollment = Enrollment::parse(&labels, &taints)?;
     let enrolls = enrollment != Enrollment::default();
     if enrolls {

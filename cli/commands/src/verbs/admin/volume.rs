@@ -122,7 +122,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             }
         }
         Action::Promote { claim, node, accept_data_loss } => {
-            let (target, node) = (Target::find(&session, &claim).await?, NodeName::new(node));
+            let target = Target::find(&session, &claim).await?;
+            let node = NodeName::new(node);
             let (volume, nodes) = tokio::try_join!(session.client.get(&target.volume), session.client.get(NODES))?;
             volumes::promotion_loss(&volume, items(&nodes), &node, dhow_tasks::now())?.lines().for_each(output::line);
             if !accept_data_loss {

@@ -52,7 +52,8 @@ struct ByApi {
 
 impl Dial for ByApi {
     fn dial(&self, host: String, port: u16) -> DialFuture {
-        let (session, turn) = (self.session.clone(), self.turn.fetch_add(1, Ordering::Relaxed));
+        let session = self.session.clone();
+        let turn = self.turn.fetch_add(1, Ordering::Relaxed);
         Box::pin(async move {
             let found = find(&session, &host, port).await.map_err(|err| match err {
                 err if err.is(404) => Refusal::NotFound(host.clone()),

@@ -94,7 +94,8 @@ pub(crate) async fn run(mut args: Args, global: &Global) -> anyhow::Result<()> {
         wanted.extend(logs_of(pod, &args, &session).await?);
     }
     if args.follow && wanted.len() > args.max_log_requests {
-        let (count, most) = (wanted.len(), args.max_log_requests);
+        let count = wanted.len();
+        let most = args.max_log_requests;
         bail!("{count} logs match, but at most {most} can be followed at a time: use --search or --max-log-requests");
     }
     let mut logs = JoinSet::new();

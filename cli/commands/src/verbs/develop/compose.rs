@@ -167,7 +167,8 @@ async fn convert(project: &Project, services: &[String], profiles: &[String], gl
     for service in &plan.services {
         let name = &service.name;
         if let Some(directory) = &service.image.build {
-            let (directory, image) = (directory.display(), &service.image.name);
+            let directory = directory.display();
+            let image = &service.image.name;
             output::note(format!("warning: services.{name}.build: build `{directory}` and push it as `{image}`"));
         }
         if !service.dependencies.is_empty() {

@@ -32,7 +32,8 @@ pub(crate) struct Args {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let project = Project::find(&args.project.directory, Profile::Release)?;
-    let (manifests, session) = (project.manifests()?, global.session()?);
+    let manifests = project.manifests()?;
+    let session = global.session()?;
     // Mistakes that need no build are reported first.
     session.client.get("/version").await?;
     signals::unless_stopped(deploy(&args, global, &session, &project, manifests)).await?
@@ -63,7 +64,8 @@ async fn deploy(
         images.insert(name.clone(), pushed);
     }
     let mut rollout = Rollout::begin(session).await?;
-    let (mut entrances, timeout) = (Vec::new(), args.timeout);
+    let mut entrances = Vec::new();
+    let timeout = args.timeout;
     let objects = rollout::plan(manifests, &images);
     for object in &objects {
         let at = rollout.locate(object).await?;

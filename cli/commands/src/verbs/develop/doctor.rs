@@ -57,7 +57,8 @@ impl Report {
 
 pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let project = Project::search(&args.project.directory, Profile::Development)?;
-    let (mut candidates, mut report) = (Vec::new(), Report::default());
+    let mut candidates = Vec::new();
+    let mut report = Report::default();
     search(&project, &project.root, Rules::default(), DEPTH_MAX, &mut candidates)?;
     if project.components.is_empty() && candidates.is_empty() {
         output::line("This folder has no project, so only the tools of all languages are checked.");

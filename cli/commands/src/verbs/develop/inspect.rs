@@ -133,7 +133,8 @@ async fn pull(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
     let image = Store::open(dir.path())?.pull(name, PullPolicy::Always, sources).await?;
     let found = |image: &Image| {
         let bytes = std::fs::read(&image.path).with_context(|| format!("reading `{}`", image.path.display()))?;
-        let (name, routes) = ((image.reference.clone(), image.manifest.clone()), image.defaults.routes.clone());
+        let name = (image.reference.clone(), image.manifest.clone());
+        let routes = image.defaults.routes.clone();
         Ok(Found { bytes, image: Some(name), routes })
     };
     [&image].into_iter().chain(&image.others).map(found).collect()
@@ -141,7 +142,8 @@ async fn pull(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
 
 /// Fetches the program of an image of the cluster's registry, and the digest that its name has now.
 pub(crate) async fn from_cluster(session: &Session, image: &str) -> anyhow::Result<(Vec<u8>, String)> {
-    let (registries, secrets) = (Registries::default(), Keyring::default());
+    let registries = Registries::default();
+    let secrets = Keyring::default();
     let sources = Sources {
         client: Some(&session.client),
         registries: &registries,

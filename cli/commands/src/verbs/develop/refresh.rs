@@ -21,7 +21,8 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<()> {
     let project = Project::find(&args.project.directory, Profile::Release)?;
-    let (mut changes, mut has_adapters) = (Vec::new(), false);
+    let mut changes = Vec::new();
+    let mut has_adapters = false;
     for directory in project.components.iter().map(|component| &component.directory) {
         let plan = adapters::plan(&|file| project::read(directory, file));
         let Some(plan) = plan.with_context(|| format!("in `{}`", directory.display()))? else { continue };

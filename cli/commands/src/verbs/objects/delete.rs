@@ -68,7 +68,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let mut refused: Option<ClientError> = None;
     let mut pending = Vec::new();
     for target in &doomed {
-        let (path, name) = (target.path(), &target.name);
+        let path = target.path();
+        let name = &target.name;
         let answer = match args.dry_run {
             DryRun::Client => session.client.get(&path).await,
             _ => session.client.delete(&path, Some(&options)).await,

@@ -96,7 +96,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         bail!("{} have no rollouts: specify a deployment, statefulset or daemonset", other.resource.plural);
     }
     for target in &targets {
-        let (path, label) = (target.path(), target.label());
+        let path = target.path();
+        let label = target.label();
         match args.action {
             Action::Status { watch, timeout, .. } => {
                 timeout.limit(&format!("the rollout of {label}"), status(&session, target, watch)).await?;
@@ -119,7 +120,8 @@ async fn status(session: &Session, target: &Target<'_>, watch: bool) -> anyhow::
     // A watch would retry a refusal for ever.
     let object = session.client.get(&target.path()).await?;
     let (done, text) = progress::Follower::default().see(&target.resource.plural, &object, &target.name)?;
-    let (collection, namespace) = (target.collection(), dhow_api::meta::namespace(&object));
+    let collection = target.collection();
+    let namespace = dhow_api::meta::namespace(&object);
     let rollout = explaining(session, namespace, &object, wait(session, &collection, &target.name));
     output::line(if watch && !done { rollout.await? } else { text });
     Ok(())
@@ -178,7 +180,8 @@ fn template_of(revision: &Tree) -> Tree {
 }
 
 async fn history(session: &Session, target: &Target<'_>, only: Option<u64>, format: Format) -> anyhow::Result<()> {
-    let (workload, label) = (session.client.get(&target.path()).await?, target.label());
+    let workload = session.client.get(&target.path()).await?;
+    let label = target.label();
     let revisions = revisions(session, &workload).await?;
     let describe = |(number, set): &(u64, Tree)| {
         let cause = &set["metadata"]["annotations"][CHANGE_CAUSE];

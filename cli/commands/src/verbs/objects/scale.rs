@@ -31,7 +31,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     let discovery = Discovery::fetch(&session.client).await?;
     for target in args.selection.find(&args.what, "scale", &session, &discovery).await? {
-        let (path, label) = (format!("{}/scale", target.path()), target.label());
+        let path = format!("{}/scale", target.path());
+        let label = target.label();
         let mut patch = json!({"spec": {"replicas": args.replicas}});
         if let Some(expected) = args.current_replicas {
             let scale = session.client.get(&path).await?;

@@ -41,7 +41,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     let session = global.session()?;
     let discovery = Discovery::fetch(&session.client).await?;
     for target in selection.find(&objects, "update", &session, &discovery).await? {
-        let (path, label) = (target.path(), target.label());
+        let path = target.path();
+        let label = target.label();
         let current = session.client.get(&path).await?;
         // Nothing is sent if the images are those already, as by `kubectl`.
         if let Some(patch) = patch(&current, &changes).with_context(|| label.clone())? {

@@ -206,10 +206,12 @@ impl ControlArgs {
 }
 
 pub(crate) async fn run(Args { control, witness, chart }: Args, global: &Global) -> anyhow::Result<()> {
-    let (spans, data_dir) = (control.spans.start()?, control.data_dir()?);
+    let spans = control.spans.start()?;
+    let data_dir = control.data_dir()?;
     let kubeconfig = kubeconfig::checked_path(global.kubeconfig.as_ref(), &data_dir)?;
     let mut config = control.config(&data_dir, &spans.tracer)?;
-    let (bind, chart) = (config.bind, chart::Chart::new(chart, &data_dir)?);
+    let bind = config.bind;
+    let chart = chart::Chart::new(chart, &data_dir)?;
     config.witness = witness;
     let address = Address::of(&config);
     let server = match &chart {
@@ -357,8 +359,8 @@ pub(crate) async fn start(config: Config, kubeconfig: &Path) -> anyhow::Result<S
 /// Says which process has the address or the data directory.
 async fn in_the_way(err: ServerError, config: &Config, kubeconfig: &Path) -> anyhow::Error {
     if let Some(url) = running(kubeconfig).await {
-        let (kubeconfig, data_dir) =
-            (kubeconfig.display(), config.data_dir.parent().unwrap_or(&config.data_dir).display());
+        let kubeconfig = kubeconfig.display();
+        let data_dir = config.data_dir.parent().unwrap_or(&config.data_dir).display();
         return anyhow::anyhow!(
             "this cluster is already running at {url}\nhint: export KUBECONFIG={kubeconfig}, or stop it with \
              `dhow down --data-dir {data_dir}`"

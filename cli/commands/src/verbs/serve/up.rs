@@ -54,7 +54,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     drop(args.node.configure(Builder::new("", &data_dir))?);
     let config = args.control.config(&data_dir, &spans.tracer)?;
     dhow_switch::descriptors::split_with_server();
-    let (bind, mut nodes) = (config.bind, Vec::new());
+    let bind = config.bind;
+    let mut nodes = Vec::new();
     let address = server::address::Address::of(&config);
     let server = tokio::select! {
         server = args.control.start(config, &data_dir, &kubeconfig) => server?,

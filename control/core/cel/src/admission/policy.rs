@@ -195,7 +195,8 @@ impl Policy {
     /// Judges a request.
     pub fn review(&self, input: &Input<'_>) -> Review {
         let failed = |index: usize, message: String| Denial { index, message, reason: String::new() };
-        let (scope, mut review) = (self.scope(input), Review::default());
+        let scope = self.scope(input);
+        let mut review = Review::default();
         match self.applies(&scope) {
             Ok(true) => {}
             Ok(false) => return review,

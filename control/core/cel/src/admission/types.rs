@@ -42,7 +42,8 @@ pub(super) fn request() -> Type {
 
 /// The type of `namespaceObject`.
 pub(super) fn namespace() -> Type {
-    let (texts, labels) = (|| Type::list(Type::String), || Type::map(Type::String, Type::String));
+    let texts = || Type::list(Type::String);
+    let labels = || Type::map(Type::String, Type::String);
     let condition = [
         ("status", Type::String),
         ("type", Type::String),

@@ -206,7 +206,8 @@ fn flatten<'a>(value: &Value<'a>, depth: i64, flat: &mut Vec<Value<'a>>, budget:
 
 /// The entries of a list in the order of their keys.
 fn sort<'a>(value: &Value<'a>, keys: &Value<'a>, budget: &mut Budget) -> Result<Value<'a>, Error> {
-    let (items, keys) = (all(value)?, all(keys)?);
+    let items = all(value)?;
+    let keys = all(keys)?;
     budget.work(items.len())?;
     let mut pairs: Vec<(Value<'a>, Value<'a>)> = keys.into_iter().zip(items).collect();
     let mut wrong = None;

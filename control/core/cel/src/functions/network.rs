@@ -231,7 +231,8 @@ impl Url {
         let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
         check_host(host)?;
         check_escapes(path)?;
-        let (host, query) = (host.to_owned(), query.to_owned());
+        let host = host.to_owned();
+        let query = query.to_owned();
         Ok(Url { text: text.to_owned(), scheme, host, path: escaped_path(path), query })
     }
 

@@ -25,7 +25,8 @@ pub(crate) fn clauses(
     out: &mut String,
     mut show: impl FnMut(usize, Clause, &mut String) -> Result<(), Error>,
 ) -> Result<usize, Error> {
-    let (mut rest, mut index) = (format, 0);
+    let mut rest = format;
+    let mut index = 0;
     while let Some(begin) = rest.find('%') {
         out.push_str(&rest[..begin]);
         rest = &rest[begin + 1..];
@@ -216,7 +217,8 @@ fn show(value: &Value<'_>, nested: Nested, budget: &mut Budget, out: &mut String
         Value::Map(map) => {
             let mut entries = Vec::new();
             for key in map.keys() {
-                let (mut shown, mut text) = (String::new(), String::new());
+                let mut shown = String::new();
+                let mut text = String::new();
                 show(&key.value(), Nested::Yes, budget, &mut shown)?;
                 if let Some(value) = map.get(&key)? {
                     show(&value, Nested::Yes, budget, &mut text)?;

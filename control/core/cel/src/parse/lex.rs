@@ -40,7 +40,8 @@ pub(super) fn lex(source: &str, issues: &mut Vec<Issue>) -> Vec<PositionedToken>
     let mut tokens = Vec::new();
     loop {
         lexer.skip_space();
-        let (begin, at) = (lexer.byte, lexer.at);
+        let begin = lexer.byte;
+        let at = lexer.at;
         if begin == source.len() {
             tokens.push(PositionedToken { token: Token::End, at, text: "<EOF>".to_owned() });
             return tokens;
@@ -89,7 +90,8 @@ impl<'a> Lexer<'a> {
     fn next(&mut self) -> Result<Token, String> {
         let rest = self.rest();
         let mut ahead = rest.chars();
-        let (first, second) = (ahead.next().unwrap_or_default(), ahead.next().unwrap_or_default());
+        let first = ahead.next().unwrap_or_default();
+        let second = ahead.next().unwrap_or_default();
         if let Some(bytes) = text::quoted_len(rest) {
             return text::read(self.take(bytes)).map(|read| match read {
                 text::QuotedLiteral::String(text) => Token::String(text),

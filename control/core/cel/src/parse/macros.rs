@@ -90,7 +90,8 @@ impl Maker {
 
     fn fold(&self, range: Expr, names: Vec<String>, steps: Steps) -> Expr {
         let mut names = names.into_iter();
-        let (var, second) = (names.next().unwrap_or_default(), names.next());
+        let var = names.next().unwrap_or_default();
+        let second = names.next();
         let Steps { init, condition, step, result } = steps;
         let accumulator = ACCUMULATOR.to_owned();
         Expr::new(

@@ -11,7 +11,8 @@ pub(super) fn quoted_len(text: &str) -> Option<usize> {
     let (_, is_raw, begin) = prefix(text);
     let quote = quote(&text[begin..])?;
     let is_long = quote.len() == 3;
-    let (bytes, mut at) = (text.as_bytes(), begin + quote.len());
+    let bytes = text.as_bytes();
+    let mut at = begin + quote.len();
     while at < bytes.len() {
         match bytes[at] {
             _ if text.is_char_boundary(at) && text[at..].starts_with(quote) => return Some(at + quote.len()),

@@ -59,7 +59,8 @@ impl<'a> List<'a> {
     /// Both lists in one. Entries of a set that are there already are left out; those of a list with keys replace the one
     /// with the same key.
     pub(crate) fn join(self, other: &List<'a>, budget: &mut Budget) -> Result<List<'a>, Error> {
-        let (decl, order) = (self.decl(), self.order());
+        let decl = self.decl();
+        let order = self.order();
         let mut items = match self {
             List::Made(mut items, _) => {
                 // An accumulator is ours alone, and grows in its place.

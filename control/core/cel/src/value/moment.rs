@@ -24,7 +24,8 @@ impl Moment {
         {
             return Some(Moment { at: day.to_zoned(TimeZone::UTC).ok()?.timestamp(), offset: 0 });
         }
-        let (bytes, is_digit) = (text.as_bytes(), |at: usize| text.as_bytes().get(at).is_some_and(u8::is_ascii_digit));
+        let bytes = text.as_bytes();
+        let is_digit = |at: usize| text.as_bytes().get(at).is_some_and(u8::is_ascii_digit);
         let shape = bytes.get(10).is_some_and(|c| c.eq_ignore_ascii_case(&b't')) && is_digit(0) && is_digit(18);
         let zone = text.get(19..)?.trim_start_matches(|c: char| c == '.' || c.is_ascii_digit());
         let offset = match zone.as_bytes() {
@@ -69,7 +70,8 @@ impl Moment {
                 Some((hours, minutes)) => {
                     let number =
                         |text: &str| text.parse::<i32>().map_err(|_| failed(format!("unknown time zone {zone}")));
-                    let (hours, minutes) = (number(hours)?, number(minutes)?);
+                    let hours = number(hours)?;
+                    let minutes = number(minutes)?;
                     let minutes = if zone.starts_with('-') { -minutes } else { minutes };
                     let seconds = hours.saturating_mul(3600).saturating_add(minutes.saturating_mul(60));
                     let offset =

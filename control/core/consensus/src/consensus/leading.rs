@@ -64,7 +64,8 @@ impl Consensus {
             }
         } else if let Some(leader) = self.leader() {
             loop {
-                let (incarnation, sequence) = (self.config.incarnation, self.last_sequence + 1);
+                let incarnation = self.config.incarnation;
+                let sequence = self.last_sequence + 1;
                 let attempt = Attempt { term, sequence, at: self.ticks };
                 let proposals = self.proposals.send(attempt, MESSAGE_BYTES_MAX as usize);
                 if proposals.is_empty() {
@@ -79,7 +80,8 @@ impl Consensus {
     /// Sends to the leader once more what has had no answer for long: one message a tick, for a leader that is merely
     /// slow is not helped by more.
     pub(super) fn retry_forwarding(&mut self) {
-        let (term, incarnation) = (self.node.raft.term, self.config.incarnation);
+        let term = self.node.raft.term;
+        let incarnation = self.config.incarnation;
         if let Some(leader) = self.leader().filter(|leader| *leader != self.config.member)
             && let Some((sequence, proposals)) = self.proposals.next_retry(term, self.ticks)
         {
@@ -90,7 +92,8 @@ impl Consensus {
     /// Appends proposals of any member; gives those that it did not.
     pub(super) fn append(&mut self, life: Incarnation, wanted: Vec<ProposedEntry>) -> Vec<(ProposalId, Verdict)> {
         let mut verdicts = Vec::new();
-        let (mut ids, mut entries) = (Vec::with_capacity(wanted.len()), Vec::with_capacity(wanted.len()));
+        let mut ids = Vec::with_capacity(wanted.len());
+        let mut entries = Vec::with_capacity(wanted.len());
         let mut changes = Vec::new();
         for (id, kind, data) in wanted {
             match kind {

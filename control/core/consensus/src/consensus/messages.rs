@@ -20,7 +20,8 @@ impl Consensus {
     pub(super) fn send(&mut self, messages: Vec<eraftpb::Message>, out: &mut Vec<Out>) {
         let mut sent = Vec::with_capacity(messages.len());
         for message in messages {
-            let (kind, to) = (message.get_msg_type(), message.to);
+            let kind = message.get_msg_type();
+            let to = message.to;
             // See `note_applied`: the log from its beginning is only for those who were there.
             if kind == MessageType::MsgAppend && message.index == 0 && self.members != self.founders {
                 continue;
@@ -44,7 +45,8 @@ impl Consensus {
         }
         if self.is_stranger(from) {
             if !matches!(peer_message, PeerMessage::Removed { .. }) {
-                let (term, by) = (self.node.raft.term, self.delivered);
+                let term = self.node.raft.term;
+                let by = self.delivered;
                 self.send_to(from, &PeerMessage::Removed { term, by });
             }
             return;

@@ -106,7 +106,8 @@ fn delete_dependents(cache: &Cache, owner: &Object, plan: &mut Plan) {
 /// Whether a dependent owns its owner, maybe by others between them, and all of them are being deleted: then each would
 /// wait for the next for ever.
 fn waits_for(cache: &Cache, dependent: &Object, owner: &Object) -> bool {
-    let (mut seen, mut next) = (HashSet::new(), vec![owner]);
+    let mut seen = HashSet::new();
+    let mut next = vec![owner];
     while let Some(object) = next.pop() {
         if object.index.uid == dependent.index.uid {
             return true;

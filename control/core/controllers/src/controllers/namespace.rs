@@ -162,7 +162,8 @@ fn discovery(unavailable: &[&str]) -> Says {
     if unavailable.is_empty() {
         return Says::No("ResourcesDiscovered", "All resources successfully discovered");
     }
-    let (count, names) = (unavailable.len(), unavailable.join(", "));
+    let count = unavailable.len();
+    let names = unavailable.join(", ");
     let message = format!("Discovery failed for some groups, {count} failing: repair or delete the APIService {names}");
     Says::Yes("DiscoveryFailed", message)
 }

@@ -42,7 +42,8 @@ fn size_attributes(cache: &Cache, class: &Class) -> BTreeMap<String, String> {
 
 /// Returns the record that a volume gets with its first move. After a restore, that starts with a search for a newer one.
 pub(crate) fn first_record(volume: &Volume) -> Option<Record> {
-    let (node, metadata) = (NodeName::new(volume.local_node.as_deref()?), volume.object.metadata());
+    let node = NodeName::new(volume.local_node.as_deref()?);
+    let metadata = volume.object.metadata();
     let created = meta::annotation(&metadata, CREATED_ANNOTATION).is_some();
     let generation = meta::annotation(&metadata, RESTORED_ANNOTATION).and_then(|text| text.parse().ok());
     Some(Record { created, ..Record::new(node, [], 1, 0) }.in_generation(generation.unwrap_or(0)))

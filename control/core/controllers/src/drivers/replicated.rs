@@ -24,7 +24,8 @@ pub(crate) static DRIVER: Driver =
 fn provision(cache: &Cache, request: &Request<'_>) -> Result<Provisioned, String> {
     let node = request.node.ok_or("no node was selected")?;
     let parameters = parameters(&request.class.parameters)?;
-    let (primary, scope) = (node.name(), Scope::new(cache, &parameters, node.site()));
+    let primary = node.name();
+    let scope = Scope::new(cache, &parameters, node.site());
     let mut members = BTreeSet::from([primary.clone()]);
     while members.len() < parameters.copies {
         let staying: Vec<&NodeName> = members.iter().collect();

@@ -219,7 +219,8 @@ impl Account {
         let old = std::mem::replace(&mut self.nodes[at].node, node);
         let new = self.nodes[at].node.clone();
         let outline = new.as_deref().map(NodeSummary::of).unwrap_or_default();
-        let (was, is) = (std::mem::replace(&mut self.nodes[at].outline, outline).zone, outline.zone);
+        let was = std::mem::replace(&mut self.nodes[at].outline, outline).zone;
+        let is = outline.zone;
         self.nodes[at].set_domains(&self.topologies);
         if was != is {
             let owners = self.nodes[at].owners.clone();
@@ -248,7 +249,8 @@ impl Account {
         if let Some(at) = self.places.get(name) {
             return *at;
         }
-        let (name, end) = (Arc::<str>::from(name), self.nodes.len());
+        let name = Arc::<str>::from(name);
+        let end = self.nodes.len();
         self.nodes.push(UsedResources { name: Arc::clone(&name), ..UsedResources::default() });
         let at = usize::try_from(Rng::new(end as u64).below(end as u64 + 1)).unwrap_or(end);
         self.nodes.swap(at, end);

@@ -14,7 +14,8 @@ use std::sync::Arc;
 
 impl Scheduler {
     pub(super) fn assume(&mut self, cache: &Cache, pod: &Arc<Pod>, place: Assignment, decided: &mut Decided) {
-        let (key, Assignment { node, volumes }) = (&pod.object.key, place);
+        let key = &pod.object.key;
+        let Assignment { node, volumes } = place;
         self.leave(key);
         self.count_placed(cache, pod, &node);
         if volumes.is_empty() {
@@ -66,7 +67,8 @@ impl Scheduler {
         attempt: &Attempt,
         result: Result<Option<Revision>, WriteFault>,
     ) -> Option<Note> {
-        let (pod, key) = (&attempt.pod, &attempt.pod.object.key);
+        let pod = &attempt.pod;
+        let key = &attempt.pod.object.key;
         let node = match &attempt.act {
             Act::Bind(node) => node,
             Act::BindVolume(target) => return self.written_for_volume(now, pod, target, result),

@@ -71,7 +71,8 @@ impl Scheduler {
     fn choose(&mut self, case: &Case<'_>, pod: &Pod) -> Result<Assignment, FitError> {
         let Case { needs, near } = case;
         let mut reasons: BTreeMap<Reason, usize> = BTreeMap::new();
-        let (mut nodes, mut freeable) = (0, 0);
+        let mut nodes = 0;
+        let mut freeable = 0;
         let compared = if self.packs(pod) { self.account.len() } else { COMPARED_MAX };
         let mut fitting = Vec::with_capacity(compared.min(self.account.len()));
         let claimed = claimed(&self.nominated, pod);

@@ -43,7 +43,9 @@ pub const EXPLAINED_BY: [&str; 6] =
 /// Explains a pod by the objects of its cluster, each with its resource. A pod that has a node is judged as if it had none
 /// yet. `None` if the pod is not among the objects.
 pub fn explain(config: &Config, now: Time, objects: &[(&str, Tree)], pod: (&str, &str)) -> Option<Explanation> {
-    let (mut cache, mut scheduler, mut node) = (Cache::default(), Scheduler::new(config), None);
+    let mut cache = Cache::default();
+    let mut scheduler = Scheduler::new(config);
+    let mut node = None;
     let pod = Key::new(resource::PODS, pod.0, pod.1);
     for (resource, tree) in objects {
         let key = Key::new(*resource, meta::namespace(tree), meta::name(tree));
@@ -75,7 +77,9 @@ fn detail(case: &Case<'_>, node: &NodeInfo<'_>, reason: &str) -> String {
         return filter::unbearable_taint(case, node).map(words).unwrap_or_default();
     }
     let Some(resource) = reason.strip_prefix("Insufficient ") else { return String::new() };
-    let (asked, has, used) = (&case.needs.requests, &node.node.allocatable, node.used);
+    let asked = &case.needs.requests;
+    let has = &node.node.allocatable;
+    let used = node.used;
     let extended = |amounts: &Resources| amounts.extended.get(resource).copied().unwrap_or(0);
     let (asked, free) = match resource {
         "cpu" => (asked.cpu_m, has.cpu_m - used.cpu_m),

@@ -23,7 +23,8 @@ pub(super) fn are_used(cache: &Cache, pod: &Pod) -> bool {
         return true;
     }
     text.contains(r#""envFrom""#) && {
-        let (spec, mut bytes) = (pod.object.part("spec"), 0);
+        let spec = pod.object.part("spec");
+        let mut bytes = 0;
         let containers = ["initContainers", "containers"].into_iter().flat_map(|field| meta::list(&spec, field));
         let mut sources = containers.flat_map(|container| meta::list(container, "envFrom"));
         sources.any(|source| sets_one(cache, pod, source, &mut bytes))

@@ -75,6 +75,7 @@ pub(super) fn could_come_free(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &[R
 
 /// Whether a node would take the pod if no others were there.
 pub(super) fn takes_when_empty(needs: &Needs, node: &NodeInfo<'_>) -> bool {
-    let (nothing, near) = (Resources::default(), PodTopology::default());
+    let nothing = Resources::default();
+    let near = PodTopology::default();
     reasons(&Case { needs, near: &near }, &node.emptied(&nothing)).is_empty()
 }

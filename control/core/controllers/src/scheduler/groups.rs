@@ -72,7 +72,8 @@ impl Scheduler {
 
     /// Places the pods of a group together, or none of them. Other pods have to go only if that is enough for the group.
     pub(super) fn place_group(&mut self, cache: &Cache, pod: &Pod, group: &Group, decided: &mut Decided) {
-        let (name, min) = (&group.name, group.min);
+        let name = &group.name;
+        let min = group.min;
         let members = members(cache, &pod.object.key.namespace, group);
         let placed = members.iter().filter(|pod| self.is_placed(pod)).count();
         let waits = |pod: &&Arc<Pod>| !self.is_placed(pod) && self.waiting.contains_key(&pod.object.key);
@@ -111,7 +112,8 @@ impl Scheduler {
 
     /// Finds a place for each pod where there is one; also gives the pods without.
     fn seat(&mut self, cache: &Cache, pods: &[Arc<Pod>]) -> (Vec<Seat>, Vec<(Arc<Pod>, FitError)>) {
-        let (mut seats, mut misfits) = (Vec::new(), Vec::new());
+        let mut seats = Vec::new();
+        let mut misfits = Vec::new();
         // The nodes only get fuller: what fitted nowhere once need not be tried again.
         let mut hopeless: BTreeMap<Needs, FitError> = BTreeMap::new();
         for pod in pods {
@@ -143,7 +145,9 @@ impl Scheduler {
         lacking: usize,
         seats: &mut Vec<Seat>,
     ) -> Vec<(Arc<Pod>, Victims)> {
-        let (mut rooms, mut leaving, mut helpless) = (Vec::new(), PendingVictims::new(), BTreeSet::new());
+        let mut rooms = Vec::new();
+        let mut leaving = PendingVictims::new();
+        let mut helpless = BTreeSet::new();
         if misfits.iter().any(|(pod, _)| preemption::is_under_way(self.world(cache), pod)) {
             return rooms;
         }

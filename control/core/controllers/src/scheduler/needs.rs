@@ -85,7 +85,8 @@ impl Needs {
 
     /// Only what it asks of a node's labels and fields.
     pub(super) fn of_labels(&self) -> Self {
-        let (selector, required) = (self.selector.clone(), self.required.clone());
+        let selector = self.selector.clone();
+        let required = self.required.clone();
         Self { selector, required, ..Self::new(SpecJson::default(), Resources::default()) }
     }
 

@@ -77,7 +77,8 @@ pub(super) fn room(world: ClusterView<'_>, needs: &Needs, pod: &Pod, leaving: &P
     let rooms = world.account.nodes().filter_map(|node| search.on(node.name));
     let best = rooms.take(CANDIDATES_MAX).min_by_key(|(room, breaches)| {
         let priorities = room.victims.iter().map(|victim| victim.priority);
-        let (highest, sum) = (priorities.clone().max(), priorities.sum::<i64>());
+        let highest = priorities.clone().max();
+        let sum = priorities.sum::<i64>();
         let youngest = room.victims.iter().map(|victim| victim.created).max();
         (*breaches, highest, sum, room.victims.len(), Reverse(youngest), room.node.clone())
     });

@@ -140,7 +140,8 @@ impl Simulation<'_> {
     /// Returns the shares of processor and memory, in thousandths, that pods request of a node.
     pub(crate) fn load(&self, node: &str) -> [i64; 2] {
         let Some(info) = self.account.info(node) else { return [0, 0] };
-        let (has, used) = (&info.node.allocatable, info.used);
+        let has = &info.node.allocatable;
+        let used = info.used;
         [(used.cpu_m, has.cpu_m), (used.memory, has.memory)].map(|(used, has)| {
             let share = i128::from(used.max(0)) * 1000 / i128::from(has.max(1));
             i64::try_from(share).unwrap_or(i64::MAX)

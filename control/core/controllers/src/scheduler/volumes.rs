@@ -322,7 +322,9 @@ impl Binding {
         choices: Vec<Choice>,
     ) -> Vec<Write> {
         let writes: Vec<Write> = choices.iter().filter_map(|choice| write(cache, choice, node)).collect();
-        let (pod, node, until) = (Arc::clone(pod), node.to_owned(), now + BINDING_MS);
+        let pod = Arc::clone(pod);
+        let node = node.to_owned();
+        let until = now + BINDING_MS;
         let key = pod.object.key.clone();
         self.pods.insert(key, Pending { pod, node, until, choices, writes: writes.len(), made: Vec::new() });
         writes

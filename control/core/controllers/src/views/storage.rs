@@ -146,7 +146,8 @@ impl Volume {
 
     /// Why it cannot be what the claim asks for, in upstream's words.
     pub(crate) fn misfit(&self, claim: &Claim) -> Option<&'static str> {
-        let (offered, wanted) = (&self.offered, &claim.wanted);
+        let offered = &self.offered;
+        let wanted = &claim.wanted;
         if offered.bytes < wanted.bytes {
             return Some("requested PV is too small");
         }

@@ -146,7 +146,8 @@ impl Rollout {
 }
 
 fn is_useful(operation: Operation, object: &Tree, status: &Status) -> bool {
-    let (phase, is_paused) = (status.phase, meta::annotation(object, PAUSED) == Some("true"));
+    let phase = status.phase;
+    let is_paused = meta::annotation(object, PAUSED) == Some("true");
     let is_change = !status.objects.is_empty();
     match operation {
         Operation::Pause if is_change => false,

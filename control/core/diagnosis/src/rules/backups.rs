@@ -25,8 +25,10 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let reports: Vec<&Tree> = members.map(|member| &member["volumeBackups"]).collect();
     check_damage(cluster, &reports, found);
     let Some(latest) = meta::time(status, "lastBackup.time") else { return };
-    let (mut omitted, mut external) = (BTreeSet::new(), BTreeSet::new());
-    let (mut awaited, mut overdue) = (Copies::new(), Copies::new());
+    let mut omitted = BTreeSet::new();
+    let mut external = BTreeSet::new();
+    let mut awaited = Copies::new();
+    let mut overdue = Copies::new();
     for volume in cluster.all("PersistentVolume").filter(|volume| volume["status"]["phase"] == "Bound") {
         let [namespace, name] = ["namespace", "name"].map(|field| meta::text(&volume["spec"]["claimRef"], field));
         if !cluster.covers(namespace) {

@@ -28,7 +28,8 @@ pub(super) fn check(_: &Snapshot, found: &mut Findings) {
 
 /// Returns the next step if a setting of the caller or of the Service can keep the two apart.
 pub(super) fn separation(cluster: &Snapshot, pod: &Tree, service: &Ref) -> Option<String> {
-    let (found, policy) = (cluster.find(service)?, meta::text(pod, "spec.dnsPolicy"));
+    let found = cluster.find(service)?;
+    let policy = meta::text(pod, "spec.dnsPolicy");
     if matches!(policy, "Default" | "None") {
         return Some(format!(
             "With `dnsPolicy: {policy}`, the Pod does not resolve the names of Services. Use `ClusterFirst`."

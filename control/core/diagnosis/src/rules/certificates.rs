@@ -80,14 +80,16 @@ fn judge(now: Time, secret: &Tree, hosts: &[&str]) -> Option<Problem> {
         let bytes = secret["data"][key].as_str().and_then(|text| STANDARD.decode(text).ok());
         String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned()
     });
-    let (identity, name) = (Identity { cert_pem, key_pem }, meta::name(secret));
+    let identity = Identity { cert_pem, key_pem };
+    let name = meta::name(secret);
     let subject = format!("The certificate in Secret `{name}`");
     let Ok(info) = ServerCert::new(&identity).and_then(|_| certificate_info_pem(&identity.cert_pem)) else {
         let problem = Problem::error("InvalidCertificate", "The certificate cannot be used")
             .cause(format!("Secret `{name}` needs a PEM certificate in `tls.crt`, and its key in `tls.key`."));
         return Some(problem.next("Create it again with `kubectl create secret tls`."));
     };
-    let (names, end) = (names_in(&identity.cert_pem).unwrap_or_default(), info.not_after.to_rfc3339());
+    let names = names_in(&identity.cert_pem).unwrap_or_default();
+    let end = info.not_after.to_rfc3339();
     let is_covered = |host: &str| {
         let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}")).unwrap_or_default();
         host.starts_with('*') || names.iter().any(|name| [host, &wildcard].contains(&&*name.to_lowercase()))

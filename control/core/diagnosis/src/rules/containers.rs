@@ -93,7 +93,8 @@ pub(super) fn is_server(pod: &Tree) -> bool {
 }
 
 fn containers<'a>(pod: &'a Tree, events: &'a [&'a Tree]) -> impl Iterator<Item = Container<'a>> {
-    let (init, main) = (meta::list(pod, "status.initContainerStatuses"), meta::list(pod, "status.containerStatuses"));
+    let init = meta::list(pod, "status.initContainerStatuses");
+    let main = meta::list(pod, "status.containerStatuses");
     // The sidecars of a failed Pod were stopped because of another container.
     let (first, second) = if pod["status"]["phase"] == "Failed" { (main, init) } else { (init, main) };
     first.iter().chain(second).map(move |status| {
@@ -104,7 +105,8 @@ fn containers<'a>(pod: &'a Tree, events: &'a [&'a Tree]) -> impl Iterator<Item =
 
 impl Container<'_> {
     fn failure(&self) -> Option<Problem> {
-        let (waiting, end) = (&self.status["state"]["waiting"], &self.status["state"]["terminated"]);
+        let waiting = &self.status["state"]["waiting"];
+        let end = &self.status["state"]["terminated"];
         let problem = match meta::text(waiting, "reason") {
             "AgentStopped" => node_down(),
             "" if end["reason"] == "AgentStopped" => node_down(),
@@ -151,7 +153,8 @@ impl Container<'_> {
     }
 
     fn crash(&self, end: &Tree) -> Problem {
-        let (name, detail) = (format!("Container `{}`", self.name), meta::text(end, "message"));
+        let name = format!("Container `{}`", self.name);
+        let detail = meta::text(end, "message");
         let code = meta::int(end, "exitCode").unwrap_or(0);
         let exit = format!("{name} exited with code {code}");
         let problem = |code, view| Problem::error(code, self.title()).view(view);

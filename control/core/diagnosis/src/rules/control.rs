@@ -48,7 +48,8 @@ fn readable<'a>(cluster: &Snapshot, found: &mut Findings, what: &str, read: &'a 
 
 /// Returns the problems in a response of `/dhow/v1/status`.
 pub fn control_problems(status: &Tree) -> Vec<Problem> {
-    let (mut problems, members) = (Vec::new(), meta::list(status, "members"));
+    let mut problems = Vec::new();
+    let members = meta::list(status, "members");
     let has_leader = !status["leader"].is_null();
     if !has_leader && status.is_object() {
         let problem = Problem::error("NoLeader", "The cluster has no leader")
@@ -63,7 +64,8 @@ pub fn control_problems(status: &Tree) -> Vec<Problem> {
         problems.push(Problem { object: Ref::cluster(), ..problem });
     }
     for member in members {
-        let (name, reported) = (meta::text(member, "name"), meta::list(member, "problems"));
+        let name = meta::text(member, "name");
+        let reported = meta::list(member, "problems");
         let object = Ref { kind: "ControlNode".into(), name: name.into(), ..Ref::default() };
         for text in reported.iter().filter_map(Tree::as_str) {
             let code = if text.contains("backup") { "BackupFailed" } else { "ControlNodeProblem" };

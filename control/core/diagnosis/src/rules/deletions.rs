@@ -31,7 +31,8 @@ pub(super) fn overdue(cluster: &Snapshot, object: &Tree) -> Option<Problem> {
     let problem = Problem::warning("DeletionStuck", "The deletion does not finish")
         .since(meta::deletion_timestamp(object))
         .view(View::Yaml);
-    let (finalizers, users) = (meta::finalizers(object), cluster.observed.pods_with(object));
+    let finalizers = meta::finalizers(object);
+    let users = cluster.observed.pods_with(object);
     Some(match meta::kind(object) {
         "PersistentVolumeClaim" if !users.is_empty() => problem
             .cause(format!("These Pods still use the claim: {}", some(users.iter().map(|pod| &pod.object().key.name))))

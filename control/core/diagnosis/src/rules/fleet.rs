@@ -56,7 +56,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 fn lost_agents(cluster: &Snapshot, rollout: &Rollout) -> Option<Problem> {
     let silent = rollout.silent.iter().filter(|_| rollout.kind == KIND).filter_map(|it| cluster.get("Node", "", it));
     let lost: Vec<&Tree> = silent.filter(|node| condition(node, "Ready", "Unknown").is_some()).collect();
-    let (name, names) = (&rollout.name, some(lost.iter().map(|node| meta::name(node))));
+    let name = &rollout.name;
+    let names = some(lost.iter().map(|node| meta::name(node)));
     let undo = rollout
         .operations
         .contains(&"undo")
@@ -124,7 +125,8 @@ fn stopped(rollout: &Rollout, is_restored: bool) -> Option<Problem> {
 
 /// Returns the problem of a node's update, after the words by which nodes with the same fault are grouped.
 pub(super) fn update_fault(node: &Node) -> Option<(String, Problem)> {
-    let (version, wanted) = (&node.version, node.wanted.as_ref()?);
+    let version = &node.version;
+    let wanted = node.wanted.as_ref()?;
     if node.state == State::OutOfDate {
         let why = node.unable?;
         let problem = Problem::warning("AgentOutOfDate", "The agent is out of date")

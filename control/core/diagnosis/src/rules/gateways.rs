@@ -43,7 +43,8 @@ pub(super) fn target(from: &Tree, reference: &Tree, default_kind: &str) -> Ref {
 }
 
 fn explain(cluster: &Snapshot, object: &Tree, part: &Tree, condition: &Tree) -> Option<Problem> {
-    let (kind, reason) = (meta::kind(object), meta::text(condition, "reason"));
+    let kind = meta::kind(object);
+    let reason = meta::text(condition, "reason");
     match (meta::text(condition, "type"), meta::text(condition, "status")) {
         ("Accepted" | "ResolvedRefs", "False") | ("Conflicted" | "PartiallyInvalid", "True") => {}
         ("Accepted" | "Programmed", "False" | "Unknown") if !is_new(cluster, object) => {}

@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_session_is_stranded_if_no_pod_has_it_or_will() {
-        let (own, named) = ("a:deployment:w:c:n1", "chosen");
+        let own = "a:deployment:w:c:n1";
+        let named = "chosen";
         // The node `n1` has the session. A Pod has a node and a state. `later` is a newer state of the session on `n2`.
         for (case, id, state, ready, pod, later, is_stranded) in [
             ("running", own, "shared", "True", Some(("n1", "old")), "", false),

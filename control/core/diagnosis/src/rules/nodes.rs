@@ -143,7 +143,8 @@ fn outage(cluster: &Snapshot, node: &Tree, closed_sites: &BTreeMap<&str, u64>) -
 }
 
 fn abnormal(condition: &Tree) -> Option<Fault> {
-    let (kind, status) = (meta::text(condition, "type"), meta::text(condition, "status"));
+    let kind = meta::text(condition, "type");
+    let status = meta::text(condition, "status");
     if kind == "Ready" || GOOD_WHEN_TRUE.iter().any(|ending| kind.ends_with(ending)) == (status == "True") {
         return None;
     }

@@ -16,7 +16,8 @@ const TERMS: &str = "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredD
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for set in cluster.all("DaemonSet") {
-        let (mut lacking, mut nodes) = (Vec::new(), BTreeSet::new());
+        let mut lacking = Vec::new();
+        let mut nodes = BTreeSet::new();
         for view in cluster.observed.pods_of(set).into_iter().filter(|pod| pod.is_active()) {
             if !std::str::from_utf8(view.object().json()).is_ok_and(|json| json.contains(CHOSEN)) {
                 continue;
@@ -61,7 +62,9 @@ fn missing(
     device: Device<'_>,
     (entry, used): (&Entry, &str),
 ) -> Option<Problem> {
-    let (namespace, node, problem) = (meta::namespace(set), device.node, Problem::error(MISSING, ""));
+    let namespace = meta::namespace(set);
+    let node = device.node;
+    let problem = Problem::error(MISSING, "");
     if entry.resource == per_device::CLAIMS {
         // The controller creates a claim at once, unless that is refused. It then retries only the first one.
         let is_refusal = |event: &&Tree| message(event).starts_with("Error creating claim ");
@@ -73,7 +76,8 @@ fn missing(
                 .view(View::Events)
         });
     }
-    let (kind, default) = (references::kind_of(entry), &entry.name);
+    let kind = references::kind_of(entry);
+    let default = &entry.name;
     let own = entry.names(meta::name(set), device);
     // With waves, a Pod waits for a copy that has its template's hash.
     let hash = meta::label(pod, "controller-revision-hash").unwrap_or_default();

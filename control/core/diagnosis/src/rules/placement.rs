@@ -51,7 +51,8 @@ pub(super) fn unscheduled(cluster: &Snapshot, pod: ObservedPod<'_>, verdict: &Tr
     }
     let reasons = sentence(message(verdict).split("preemption:").next().unwrap_or_default());
     let problem = Problem::error("Unschedulable", "No node can run it").stated_in(verdict).cause(&reasons);
-    let (problem, spec) = (problem.view(View::Scheduling), pod.object().only("spec"));
+    let problem = problem.view(View::Scheduling);
+    let spec = pod.object().only("spec");
     let pinned = pinning_claim(cluster, &pod.object().key.namespace, &spec);
     let allowed = || cluster.observed.nodes_for(&spec).filter(|(node, _)| pinned.is_none_or(|(_, own)| own == *node));
     let has_closed = reasons.contains("taint") || reasons.contains("unschedulable");

@@ -58,7 +58,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 fn report(cluster: &Snapshot, found: &mut Findings, view: ObservedPod<'_>, pod: &Tree, problem: Problem) {
     let object = view.object();
     let node = cluster.get("Node", "", meta::text(pod, "spec.nodeName"));
-    let (subject, sites) = (cluster.subject_of(view), node.and_then(site::of_node).map(str::to_owned));
+    let subject = cluster.subject_of(view);
+    let sites = node.and_then(site::of_node).map(str::to_owned);
     let down = node.filter(|node| {
         !nodes::is_ready(node)
             && (!view.is_ready() || object.index.deleting)
@@ -86,7 +87,8 @@ fn report(cluster: &Snapshot, found: &mut Findings, view: ObservedPod<'_>, pod: 
     found.failed_calls.extend(callee.map(|service| (subject.clone(), problem.code, service)));
     let effects = node.map(Ref::of).into_iter().collect();
     let nodes = node.filter(|_| sites.is_some()).map(|node| meta::name(node).to_owned()).into_iter().collect();
-    let (pods, sites) = (vec![object.key.name.to_string()], sites.into_iter().collect());
+    let pods = vec![object.key.name.to_string()];
+    let sites = sites.into_iter().collect();
     found.add_to(subject, Problem { pods, sites, nodes, effects, ..problem });
 }
 
@@ -127,7 +129,8 @@ fn retried(job: &Tree, pod: &Tree, problem: Problem) -> Problem {
     let number = |tree: &Tree| tree.as_u64().unwrap_or(0).min(u32::MAX.into());
     let statuses = ["status.initContainerStatuses", "status.containerStatuses"].map(|path| meta::list(pod, path));
     let restarts: u64 = statuses.into_iter().flatten().map(|status| number(&status["restartCount"])).sum();
-    let (failed, succeeded) = (number(&job["status"]["failed"]) + restarts, number(&job["status"]["succeeded"]));
+    let failed = number(&job["status"]["failed"]) + restarts;
+    let succeeded = number(&job["status"]["succeeded"]);
     let worst = if failed > RETRIES_MAX { Severity::Error } else { Severity::Warning };
     let severity = Severity::of(Outcomes { succeeded, failed }).max(worst);
     Problem { severity, title: "An attempt failed, and the Job goes on".to_owned(), ..problem }
@@ -302,7 +305,8 @@ fn degraded(pod: &Tree) -> Option<Problem> {
     let holds = |kind, problem: Problem, next, view| {
         Some(problem.stated_in(condition(pod, kind, "True")?).next(next).view(view))
     };
-    let (raise, lower) = ("Raise `resources.limits.cpu`.", "Request less, or make room on the Pod's node.");
+    let raise = "Raise `resources.limits.cpu`.";
+    let lower = "Request less, or make room on the Pod's node.";
     let throttled = || Problem::warning("CPUThrottled", "Throttled by its CPU limit");
     let unresized = || Problem::warning("ResizePending", "The Pod cannot be resized");
     unsubscribed(pod)

@@ -13,7 +13,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         if !std::str::from_utf8(object.json()).is_ok_and(|json| json.contains(code::CONDITION)) {
             continue;
         }
-        let (pod, subject) = (object.only("status"), cluster.subject_of(view));
+        let pod = object.only("status");
+        let subject = cluster.subject_of(view);
         let Some(state) = condition(&pod, code::CONDITION, "True") else { continue };
         let running = Problem::expected("QuickCode", "Runs unoptimized code");
         let note = match meta::text(state, "reason") {

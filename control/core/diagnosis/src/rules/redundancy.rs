@@ -9,7 +9,8 @@ use dhow_routes::IngressClasses;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     let Some(status) = cluster.control.as_ref().ok().filter(|_| cluster.namespace.is_none()) else { return };
-    let (members, nodes) = (meta::list(status, "members"), cluster.all("Node").count());
+    let members = meta::list(status, "members");
+    let nodes = cluster.all("Node").count();
     let voters = members.iter().filter(|it| ["leader", "voter", "witness"].contains(&meta::text(it, "role")));
     if voters.count() == 2 {
         let note = Problem::expected("TwoVoters", "The loss of either control node stops the API")

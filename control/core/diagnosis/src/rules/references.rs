@@ -44,7 +44,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 
 /// Checks the references without whose targets a workload's Pods still start.
 fn check_ignored(cluster: &Snapshot, found: &mut Findings, workload: &Tree) {
-    let (pod, own) = (&workloads::template(workload)["spec"], meta::namespace(workload));
+    let pod = &workloads::template(workload)["spec"];
+    let own = meta::namespace(workload);
     for (spec, field, kind, namespace, effect) in [
         (pod, "priorityClassName", "PriorityClass", "", "new Pods get priority 0"),
         (pod, "runtimeClassName", "RuntimeClass", "", "it does not restrict where Pods run"),
@@ -62,7 +63,8 @@ fn check_ignored(cluster: &Snapshot, found: &mut Findings, workload: &Tree) {
 
 fn check_bindings(cluster: &Snapshot, found: &mut Findings) {
     for binding in cluster.all("RoleBinding").chain(cluster.all("ClusterRoleBinding")) {
-        let (kind, name) = (meta::text(binding, "roleRef.kind"), meta::text(binding, "roleRef.name"));
+        let kind = meta::text(binding, "roleRef.kind");
+        let name = meta::text(binding, "roleRef.name");
         if found.lacks(cluster, kind, if kind == "Role" { meta::namespace(binding) } else { "" }, name) {
             let problem = Problem::warning("MissingRole", "The binding grants nothing")
                 .cause(format!("{kind} `{name}` does not exist."))

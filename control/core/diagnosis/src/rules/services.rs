@@ -30,13 +30,15 @@ const FAILING_CLIENTS: [&str; 6] =
 type Ports<'a> = BTreeMap<&'a str, (BTreeSet<String>, bool)>;
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    let (mut templates, labelled) = (Templates::new(), OnceCell::new());
+    let mut templates = Templates::new();
+    let labelled = OnceCell::new();
     for workload in workloads::all(cluster) {
         for (key, value) in meta::labels(workloads::template(workload)) {
             templates.entry((meta::namespace(workload), key, value)).or_default().push(workload);
         }
     }
-    let (mut ports, mut pairs) = (Ports::new(), BTreeMap::<&str, usize>::new());
+    let mut ports = Ports::new();
+    let mut pairs = BTreeMap::<&str, usize>::new();
     for service in cluster.all("Service").filter(|service| service["spec"]["type"] != "ExternalName") {
         let pairs = pairs.entry(meta::namespace(service)).or_default();
         if *pairs > PAIRS_MAX {
@@ -126,7 +128,8 @@ fn exposure(cluster: &Snapshot, service: &Tree) -> Option<Problem> {
 }
 
 fn without_selector(cluster: &Snapshot, service: &Tree) -> Option<Problem> {
-    let (namespace, name) = (meta::namespace(service), meta::name(service));
+    let namespace = meta::namespace(service);
+    let name = meta::name(service);
     let serves = |slice: &Tree| {
         meta::label(slice, "kubernetes.io/service-name") == Some(name) && !meta::list(slice, "endpoints").is_empty()
     };
@@ -212,7 +215,8 @@ fn wrong_ports<'a>(
             "Correct `targetPort`, `protocol` or the selector. If the program does listen there, declare that `containerPort`.",
         )
     };
-    let (mut problems, mut resolved) = (Vec::new(), BTreeSet::new());
+    let mut problems = Vec::new();
+    let mut resolved = BTreeSet::new();
     for &view in pods.iter().take(SAMPLES_MAX) {
         let (declared, is_open) = ports.entry(&view.object().index.uid).or_insert_with(|| {
             let pod = view.object().only("spec");
@@ -226,14 +230,16 @@ fn wrong_ports<'a>(
             resolved.insert(meta::text(&port, "name").to_owned());
             let target = number(&port, "port");
             if is_known && !declared.contains(&target) {
-                let (owner, declared) = (cluster.subject_of(view), some(&*declared));
+                let owner = cluster.subject_of(view);
+                let declared = some(&*declared);
                 problems.push(problem(format!("It forwards to port {target}, but {owner} declares {declared}.")));
             }
         }
     }
     let is_unresolved = |port: &&Tree| pods.len() <= SAMPLES_MAX && !resolved.contains(meta::text(port, "name"));
     for port in meta::list(service, "spec.ports").iter().filter(is_unresolved) {
-        let (protocol, name) = (port["protocol"].as_str().unwrap_or("TCP"), meta::text(port, "targetPort"));
+        let protocol = port["protocol"].as_str().unwrap_or("TCP");
+        let name = meta::text(port, "targetPort");
         problems.push(problem(format!("None of its Pods has a {protocol} port named `{name}`.")));
     }
     problems

@@ -15,7 +15,8 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
     if view.is_ready() || statuses.any(|status| status["state"]["waiting"]["reason"] == site::WAITING_FOR_SCHEDULE) {
         return None;
     }
-    let (ready, is_running) = (condition(pod, "Ready", "False"), pod["status"]["phase"] == "Running");
+    let ready = condition(pod, "Ready", "False");
+    let is_running = pod["status"]["phase"] == "Running";
     let mut init = meta::list(pod, "status.initContainerStatuses").iter().filter(|_| !is_running);
     let init = init.rfind(|status| status["state"]["running"].is_object()).map(|status| meta::text(status, "name"));
     // A Pod that has run keeps its phase when its node starts again without the volume.
@@ -96,7 +97,8 @@ fn outlasting(pod: &Tree) -> Option<&str> {
 }
 
 fn probes_undeclared_port(container: &Tree) -> bool {
-    let (probe, ports) = (&container["readinessProbe"], meta::list(container, "ports"));
+    let probe = &container["readinessProbe"];
+    let ports = meta::list(container, "ports");
     let port = ["httpGet", "tcpSocket", "grpc"].into_iter().find_map(|kind| probe[kind].get("port"));
     port.is_some_and(|port| {
         !ports.is_empty() && !ports.iter().any(|it| it["containerPort"] == *port || it["name"] == *port)

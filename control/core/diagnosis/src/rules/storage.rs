@@ -154,7 +154,8 @@ fn damaged(claim: &Tree) -> Option<Problem> {
 }
 
 fn fullness(cluster: &Snapshot, claim: &Tree) -> Option<Problem> {
-    let (usage, size) = (Usage::of(claim)?, size_of(claim)?);
+    let usage = Usage::of(claim)?;
+    let size = size_of(claim)?;
     let percent = u128::from(usage.bytes) * 100 / u128::from(size.max(1));
     let used = format!("It uses {percent}% of its {}", meta::text(claim, "status.capacity.storage"));
     let problem = match usage.health(size, cluster.now) {

@@ -187,7 +187,8 @@ fn end<'a>(cluster: &Snapshot, denied: &'a Failures<'_>, side: &str) -> End<'a> 
 }
 
 fn denial(cluster: &Snapshot, found: &mut Findings, denied: &Failures<'_>) {
-    let (from, to) = (end(cluster, denied, "source"), end(cluster, denied, "destination"));
+    let from = end(cluster, denied, "source");
+    let to = end(cluster, denied, "destination");
     let direction = denied.label("direction");
     let (guarded, peer, side) = if direction == "ingress" { (&to, &from, "from") } else { (&from, &to, "to") };
     let applies = |policy: &&Tree| {

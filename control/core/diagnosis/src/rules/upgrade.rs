@@ -192,7 +192,8 @@ fn check_starters(cluster: &Snapshot, found: &mut Findings) {
     let agents = cluster.all("Node").filter(|node| meta::label(node, dhow_fleet::FIRMWARE_LABEL).is_none());
     let nodes: Vec<&Tree> = agents.filter(|node| Report::of(node).is_some_and(is_old)).collect();
     let Some((first, others)) = nodes.split_first() else { return };
-    let (number, names) = (count(nodes.len(), "node"), some(nodes.iter().map(|node| meta::name(node))));
+    let number = count(nodes.len(), "node");
+    let names = some(nodes.iter().map(|node| meta::name(node)));
     let mut problem = Problem::expected("OldStarter", "The installed binary is older than 0.5")
         .cause(format!("{number} ({names}) cannot go back from an agent update that loses contact after its trial."))
         .next("Install the current release on each machine before the next update.");

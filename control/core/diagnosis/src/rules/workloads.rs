@@ -34,7 +34,9 @@ const REFUSAL_STEPS: [(&str, &str); 10] = [
 ];
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
-    let (past, mut latest, mut readiness) = (past_jobs(cluster), latest_refusals(cluster), Vec::new());
+    let past = past_jobs(cluster);
+    let mut latest = latest_refusals(cluster);
+    let mut readiness = Vec::new();
     let failed_jobs =
         cluster.all("Job").filter(|job| condition(job, "Failed", "True").is_some() && !past.contains(meta::uid(job)));
     let with_failed_job: BTreeSet<&str> =
@@ -96,7 +98,8 @@ fn revision(object: &Tree) -> Option<&str> {
 }
 
 fn preceding_rollout(deployment: &Tree, set: &Tree, problem: &Problem) -> Option<String> {
-    let (revision, begun) = (revision(set).filter(|it| *it != "1")?, meta::creation_timestamp(set)?);
+    let revision = revision(set).filter(|it| *it != "1")?;
+    let begun = meta::creation_timestamp(set)?;
     problem.since.filter(|since| *since >= begun && since.ms_since(begun) < AFTER_ROLLOUT_MS)?;
     let [namespace, name] = [meta::namespace(deployment), meta::name(deployment)].map(quoted);
     Some(format!(

@@ -553,7 +553,8 @@ mod tests {
         let put = Op::Put { key: Key::new("nodes", "", "n1"), value, expect: Expect::Absent, expires: None };
         state.apply(1, &Txn::one(put)).unwrap();
         let expired = |name: &str| User::authenticated(name, [NODES.to_owned()]).expired();
-        let (there, gone) = (expired("system:node:n1").unwrap(), expired("system:node:n2").unwrap());
+        let there = expired("system:node:n1").unwrap();
+        let gone = expired("system:node:n2").unwrap();
         for (user, method, path, want) in [
             (&there, "POST", "/dhow/v1/renew", true),
             (&there, "GET", "/dhow/v1/renew", false),
@@ -576,8 +577,10 @@ mod tests {
             state.apply(index as u64 + 1, &Txn::one(put)).unwrap();
         }
         let member = |id: u64| User::authenticated(format!("dhow:control:{id}"), [CONTROL_NODES.to_owned()]);
-        let (full, witness) = (member(2), member(3));
-        let (away, gone) = (witness.clone().expired().unwrap(), member(4).expired().unwrap());
+        let full = member(2);
+        let witness = member(3);
+        let away = witness.clone().expired().unwrap();
+        let gone = member(4).expired().unwrap();
         for (user, method, path, want) in [
             (&full, "GET", "/dhow/v1/backup", true),
             (&member(4), "GET", "/dhow/v1/backup", false),

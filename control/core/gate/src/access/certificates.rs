@@ -218,7 +218,9 @@ mod tests {
     #[test]
     fn each_signer_has_its_rules() {
         let node = |dns_names: &[&str]| request("system:node:n1", &[NODES], dns_names);
-        let (sign, client, server) = ("digital signature", "client auth", "server auth");
+        let sign = "digital signature";
+        let client = "client auth";
+        let server = "server auth";
         for (signer, request, usages, want) in [
             (CLIENT, request("jane", &["dev"], &[]), vec![client], None),
             (CLIENT, request("jane", &["dev"], &["a"]), vec![client, sign, "key encipherment"], None),
@@ -270,7 +272,8 @@ mod tests {
             state.apply(index, &Txn::one(op)).unwrap();
         }
         let [own, any] = AUTOMATIC;
-        let (node, other) = ("system:node:n1", "system:node:n2");
+        let node = "system:node:n1";
+        let other = "system:node:n2";
         for (signer, name, user, group, want) in [
             (NODE_CLIENT, node, node, NODES, Ok(own)),
             (NODE_CLIENT, other, node, NODES, Err("User \"system:node:n1\" cannot create")),
@@ -295,7 +298,8 @@ mod tests {
 
     #[test]
     fn a_certificate_lives_as_long_as_was_asked_but_no_longer_than_others() {
-        let (now, year) = (Time::from_secs(1_780_000_000), 365 * 24 * 3600 * 1000);
+        let now = Time::from_secs(1_780_000_000);
+        let year = 365 * 24 * 3600 * 1000;
         for (asked, want_ms) in [
             (json!(null), year - BACKDATED_MS),
             (json!(600), 600_000),

@@ -31,7 +31,8 @@ pub(crate) fn default_labels(namespace: &str) -> impl Iterator<Item = (&'static 
 
 /// Returns the Namespaces that lack a label of a hardened cluster or of the safe defaults. Any update adds it.
 pub fn unlabelled_namespaces(view: &dyn View) -> Vec<String> {
-    let (is_on, has_defaults) = (is_on(view), defaults::of(view).is_some());
+    let is_on = is_on(view);
+    let has_defaults = defaults::of(view).is_some();
     let lacks = |one: &Object| {
         let level = (has_defaults && *one.key.name != *HARDENED_NAMESPACE).then_some(defaults::POD_SECURITY[0]);
         default_labels(&one.key.name).filter(|_| is_on).chain(level).any(|(key, _)| one.index.label(key).is_none())
@@ -41,7 +42,8 @@ pub fn unlabelled_namespaces(view: &dyn View) -> Vec<String> {
 
 /// Returns what an administrator must still do about the nodes of a hardened cluster.
 pub fn node_problems(view: &dyn View) -> Vec<String> {
-    let (nodes, mut problems) = (view.list("nodes"), Vec::new());
+    let nodes = view.list("nodes");
+    let mut problems = Vec::new();
     let old: Vec<&str> = nodes.iter().filter(|node| !enforces(node)).map(|node| &*node.key.name).collect();
     if !old.is_empty() {
         let more = if old.len() > NAMED_MAX { format!(" and {} more", old.len() - NAMED_MAX) } else { String::new() };

@@ -75,7 +75,8 @@ fn fitness(secret: &Tree) -> Fitness {
 }
 
 fn gateway_names(source: &Source, fit: Fitness, view: &dyn View) -> bool {
-    let (mut gateways, quoted) = (Gateways::default(), Tree::from(&*source.name.name).to_string());
+    let mut gateways = Gateways::default();
+    let quoted = Tree::from(&*source.name.name).to_string();
     let mut is_named = false;
     for kind in [Kind::Gateway, Kind::ListenerSet, Kind::BackendTlsPolicy] {
         for object in view.list(&kind.stored()).iter().filter(|one| contains(one.json(), quoted.as_bytes())) {

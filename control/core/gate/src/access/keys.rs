@@ -140,7 +140,8 @@ impl Credential {
     fn revocation_by_name(&self, view: &dyn View) -> Option<(Arc<Object>, Tree)> {
         let Holder::User { name, issued } = &self.holder else { return None };
         let record = view.get(&user_record(name))?;
-        let (spec, entry) = (record.part("spec"), json!(format!("{}@{}", self.key, issued.as_ms())));
+        let spec = record.part("spec");
+        let entry = json!(format!("{}@{}", self.key, issued.as_ms()));
         let is_later = meta::int(&spec, "untilMs").is_some_and(|until_ms| issued.as_ms() > until_ms);
         (!is_later && !meta::list(&spec, "except").contains(&entry)).then_some((record, entry))
     }

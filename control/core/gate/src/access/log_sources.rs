@@ -27,7 +27,8 @@ impl LogSources {
         if !hardening::is_on(view) {
             return Self(None);
         }
-        let (namespaces, records) = (view.list("namespaces"), view.list(LOG_SOURCES));
+        let namespaces = view.list("namespaces");
+        let records = view.list(LOG_SOURCES);
         let covered = namespaces.iter().filter(|namespace| covers(&namespace.key.name));
         let pods: Vec<_> = covered.flat_map(|namespace| view.list_in("pods", &namespace.key.name)).collect();
         let current = pods.iter().filter_map(|pod| Some((pod.index.field("spec.nodeName")?, &*pod.key.namespace)));

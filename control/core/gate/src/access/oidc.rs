@@ -147,7 +147,8 @@ impl Configuration {
 impl Jwt {
     /// The tokens of an issuer for these audiences, as flags say it.
     pub fn new(issuer: Issuer, claim_mappings: Mappings) -> Jwt {
-        let (claim_validation_rules, user_validation_rules) = (Vec::new(), Vec::new());
+        let claim_validation_rules = Vec::new();
+        let user_validation_rules = Vec::new();
         Jwt { issuer, claim_validation_rules, claim_mappings, user_validation_rules, algorithms: Vec::new() }
     }
 

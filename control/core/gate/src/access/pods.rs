@@ -25,7 +25,8 @@ pub(super) fn any_on(
     }
     let pods = namespace.map_or_else(|| view.list("pods"), |namespace| view.list_in("pods", namespace));
     // The replicas of a workload are adjacent and nearly always alike, so the first of each is tested before the others.
-    let (mut owners, mut replicas) = (None, Vec::new());
+    let mut owners = None;
+    let mut replicas = Vec::new();
     let mut firsts = pods.iter().filter(|pod| is_candidate(pod)).filter(|pod| {
         let is_first = owners.replace(&pod.index.owners) != Some(&pod.index.owners);
         if !is_first {
@@ -87,7 +88,8 @@ mod tests {
         let apply = |view: &mut Hinted, op| view.0.apply(view.0.index() + 1, &Txn::one(op)).map(drop).unwrap();
         for name in ["a1", "a2", "a3", "b1", "b2", "c1"] {
             let pod = json!({"metadata": {"ownerReferences": [{"uid": &name[..1]}]}, "spec": {"nodeName": "n1"}});
-            let (key, value) = (Key::new("pods", "d", name), pod.to_string().into());
+            let key = Key::new("pods", "d", name);
+            let value = pod.to_string().into();
             apply(&mut view, Op::Put { key, value, expect: Expect::Any, expires: None });
         }
         let search = |view: &Hinted, node, namespace, wanted: &str| {
@@ -119,7 +121,8 @@ mod tests {
         let mut hints = vec![None, Some(Key::new("pods", "d", "gone"))];
         for (namespace, name, node) in pods {
             let pod = json!({"metadata": {"ownerReferences": [{"uid": &name[..1]}]}, "spec": {"nodeName": node}});
-            let (key, value) = (Key::new("pods", namespace, name), pod.to_string().into());
+            let key = Key::new("pods", namespace, name);
+            let value = pod.to_string().into();
             hints.push(Some(key.clone()));
             let put = Op::Put { key, value, expect: Expect::Any, expires: None };
             view.0.apply(view.0.index() + 1, &Txn::one(put)).map(drop).unwrap();

@@ -159,7 +159,8 @@ pub(crate) fn check_grant(
     if old.is_some_and(|old| is_upkeep(old, tree)) {
         return Ok(());
     }
-    let (namespace, name) = (meta::namespace(tree), meta::name(tree));
+    let namespace = meta::namespace(tree);
+    let name = meta::name(tree);
     let may = |info: &RequestInfo| authorize(user, info, view).is_ok();
     let policy = view.policy();
     let rules = match resource {
@@ -394,12 +395,13 @@ mod tests {
 
     #[test]
     fn an_updated_policy_equals_one_that_is_read_from_scratch() {
-        let (mut state, mut rng) = (world(), dhow_types::Rng::new(1));
+        let mut state = world();
+        let mut rng = dhow_types::Rng::new(1);
         let mut policy = Policy::read(&state);
         for index in 100..600 {
             let mut pick = |all: &[&'static str]| all[rng.below(all.len() as u64) as usize];
-            let (resource, name) =
-                (pick(&[ROLES, ROLE_BINDINGS, CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS]), pick(&["one", "part"]));
+            let resource = pick(&[ROLES, ROLE_BINDINGS, CLUSTER_ROLES, CLUSTER_ROLE_BINDINGS]);
+            let name = pick(&["one", "part"]);
             let key = Key::new(resource, if resource.starts_with("cluster") { "" } else { pick(&["a", "b"]) }, name);
             let subject = json!({"kind": "User", "name": format!("u{index}")});
             let mut tree = binding(name, pick(&["Role", "ClusterRole"]), pick(&["one", "part", "sum"]), subject);

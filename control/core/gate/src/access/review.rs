@@ -84,7 +84,8 @@ pub fn answer(
 }
 
 fn faults(review: Review, tree: &Tree) -> Faults {
-    let (mut faults, path) = (Faults::new(), Path::root("spec"));
+    let mut faults = Faults::new();
+    let path = Path::root("spec");
     let attributes =
         ["nonResourceAttributes", "resourceAttributes"].map(|field| meta::at(tree, &format!("spec.{field}")));
     match attributes {

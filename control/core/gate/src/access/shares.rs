@@ -49,8 +49,8 @@ mod tests {
                 "spec": {"nodeName": on, "volumes": [{"persistentVolumeClaim": {"claimName": claim}}]}});
             let mut state = State::new(HistoryMax::default());
             for (index, resource, tree) in [(1, "nodes", node), (2, "pods", pod)] {
-                let (key, value) =
-                    (Key::new(resource, meta::namespace(&tree), meta::name(&tree)), tree.to_string().into());
+                let key = Key::new(resource, meta::namespace(&tree), meta::name(&tree));
+                let value = tree.to_string().into();
                 state.apply(index, &Txn::one(Op::Put { key, value, expect: Expect::Absent, expires: None })).unwrap();
             }
             assert_eq!(may_report("n1", &volume, &state), want, "{on} {namespace} {claim}");
@@ -61,7 +61,8 @@ mod tests {
     fn only_a_node_with_the_share_releases_a_volume_and_only_if_its_data_is_to_be_deleted() {
         let mut state = State::new(HistoryMax::default());
         let node = json!({"metadata": {"name": "n1", "annotations": {"dhow.dev/volume-features": "a,shared:nfs"}}});
-        let (key, value) = (Key::new("nodes", "", "n1"), node.to_string().into());
+        let key = Key::new("nodes", "", "n1");
+        let value = node.to_string().into();
         state.apply(1, &Txn::one(Op::Put { key, value, expect: Expect::Absent, expires: None })).unwrap();
         let volume = json!({"metadata": {}, "spec": {"persistentVolumeReclaimPolicy": "Delete",
             "csi": {"driver": "dhow.dev/shared", "volumeAttributes": {"share": "nfs"}}}});

@@ -173,8 +173,9 @@ fn audiences_of(pod: &Tree) -> impl Iterator<Item = &str> {
 
 /// The claims about the object that the token is bound to.
 fn bind(view: &dyn View, account: Name<'_>, bound: &Tree) -> Result<Vec<(String, Tree)>, ApiError> {
-    let (api_version, kind, name) =
-        (meta::text(bound, "apiVersion"), meta::text(bound, "kind"), meta::text(bound, "name"));
+    let api_version = meta::text(bound, "apiVersion");
+    let kind = meta::text(bound, "kind");
+    let name = meta::text(bound, "name");
     let resource = BINDABLE.iter().find(|(known, _)| *known == kind).map(|(_, resource)| *resource);
     let Some(resource) = resource.filter(|_| matches!(api_version, "" | "v1")) else {
         let of = match api_version {
@@ -200,7 +201,8 @@ fn bind(view: &dyn View, account: Name<'_>, bound: &Tree) -> Result<Vec<(String,
             claims.push(("node".to_owned(), object.map_or_else(|| json!({"name": node}), |node| reference(&node))));
         }
     }
-    let (wanted, uid) = (meta::text(bound, "uid"), meta::uid(&tree));
+    let wanted = meta::text(bound, "uid");
+    let uid = meta::uid(&tree);
     if !wanted.is_empty() && wanted != uid {
         let why = format!(
             "the UID in the bound object reference ({wanted}) does not match the UID in record. The object might have been \
@@ -276,7 +278,8 @@ pub fn holder(claims: &Tree, audiences: &[String], view: &dyn View, now: Time) -
     let own = claims.get(OWN_CLAIM).ok_or(TokenError::Foreign)?;
     let namespace = meta::text(own, "namespace");
     let account = own.get("serviceaccount").ok_or(TokenError::Foreign)?;
-    let (name, uid) = (meta::text(account, "name"), meta::text(account, "uid"));
+    let name = meta::text(account, "name");
+    let uid = meta::text(account, "uid");
     if meta::text(claims, "iss") != ISSUER || meta::text(claims, "sub") != user_name(namespace, name) {
         return Err(TokenError::Foreign);
     }
@@ -334,7 +337,8 @@ struct Present<'a> {
 
 impl Present<'_> {
     fn check(&self, what: &'static str, resource: &str, namespace: &str, named: &Tree) -> Result<(), TokenError> {
-        let (name, uid) = (meta::text(named, "name"), meta::text(named, "uid"));
+        let name = meta::text(named, "name");
+        let uid = meta::text(named, "uid");
         let found = self.view.get(&Key::new(resource, namespace, name)).filter(|object| {
             let tree = object.tree();
             let ends = meta::deletion_timestamp(&tree);

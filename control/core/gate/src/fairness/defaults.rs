@@ -106,7 +106,8 @@ pub fn objects() -> impl Iterator<Item = Tree> {
         });
         level(name, &json!({"type": "Limited", "limited": limited}))
     });
-    let (manager, scheduler) = ("system:kube-controller-manager", "system:kube-scheduler");
+    let manager = "system:kube-controller-manager";
+    let scheduler = "system:kube-scheduler";
     let mut leaders = users(&[manager, scheduler]);
     if let (Tree::Array(leaders), Tree::Array(accounts)) = (&mut leaders, system_accounts()) {
         leaders.extend(accounts);
@@ -117,7 +118,8 @@ pub fn objects() -> impl Iterator<Item = Tree> {
     let leases = ("coordination.k8s.io", &["leases"][..]);
     let elections = resources(&[(&["get", "create", "update"], leases.0, leases.1, false)]);
     let health = resources(&[(&["*"], "", &["nodes", "nodes/status"], true), (&["*"], leases.0, leases.1, false)]);
-    let (by_user, by_namespace) = (Some("ByUser"), Some("ByNamespace"));
+    let by_user = Some("ByUser");
+    let by_namespace = Some("ByNamespace");
     let schemas = [
         schema(("probes", "exempt", 2, None, groups(&all)), probes),
         schema(("system-leader-election", "leader-election", 100, by_user, leaders), elections),

@@ -104,7 +104,8 @@ impl<T> Seats<T> {
         }
         let seated = &mut self.levels[level];
         let Some(at) = seated.choose(flow) else { return Entry::Refused };
-        let (served, queue) = (seated.served, &mut seated.queues[at]);
+        let served = seated.served;
+        let queue = &mut seated.queues[at];
         if queue.waiting.is_empty() {
             queue.served = queue.served.max(served);
         }
@@ -190,7 +191,8 @@ impl<T> Level<T> {
 
 /// The queues that a flow may use, each once.
 fn deal(flow: u64, queues: u32, hand: u32) -> Vec<usize> {
-    let (mut rng, mut dealt) = (Rng::new(flow), Vec::new());
+    let mut rng = Rng::new(flow);
+    let mut dealt = Vec::new();
     for left in (0..queues).rev().take(hand as usize) {
         let mut card = rng.below(u64::from(left) + 1) as usize;
         let at = dealt.iter().position(|before| {

@@ -128,8 +128,10 @@ impl Catalog {
         let host_use = |key: &Key| Entry::host_use(self.objects.get(key));
         let own = view.scope.iter().filter(|(_, service)| service.is_empty()).flat_map(|id| self.routes(&id.0));
         let mut due: Vec<&HostUse> = own.filter_map(|entry| entry.host_use.as_deref()).collect();
-        let (mut found, mut served) = (Dependencies::default(), BTreeSet::new());
-        let (mut whole, mut claims) = (BTreeSet::new(), BTreeSet::new());
+        let mut found = Dependencies::default();
+        let mut served = BTreeSet::new();
+        let mut whole = BTreeSet::new();
+        let mut claims = BTreeSet::new();
         while let Some(object) = due.pop() {
             for host in &object.hosts {
                 let is_wildcard = host.is_empty() || host.ends_with('.');
@@ -150,7 +152,8 @@ impl Catalog {
                 }
             }
         }
-        let (mut due, mut lines): (Vec<&Key>, _) = (claims.into_iter().collect(), Vec::new());
+        let mut due: Vec<&Key> = claims.into_iter().collect();
+        let mut lines: _ = Vec::new();
         while let Some(key) = due.pop() {
             if !is_foreign(&key) || !found.objects.insert(key.clone()) {
                 continue;

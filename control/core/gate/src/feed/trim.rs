@@ -234,7 +234,8 @@ pub(super) fn merged<'a>(
     slices: impl Iterator<Item = &'a Slice>,
     nodes: &[&str],
 ) -> Vec<Line> {
-    let (mut groups, mut wakes) = (BTreeMap::<&str, BTreeSet<&str>>::new(), false);
+    let mut groups = BTreeMap::<&str, BTreeSet<&str>>::new();
+    let mut wakes = false;
     for slice in slices {
         wakes |= slice.wakes;
         for endpoint in nodes.iter().filter_map(|node| slice.endpoints.get(*node)).flatten() {
@@ -249,7 +250,8 @@ pub(super) fn merged<'a>(
         tree
     };
     let waking = wakes.then(|| {
-        let (name, labels) = (format!("{service}.wakes"), json!({SERVICE_NAME: service}));
+        let name = format!("{service}.wakes");
+        let labels = json!({SERVICE_NAME: service});
         json!({"metadata": {"namespace": namespace, "name": name, "labels": labels, "annotations": {WAKES: "true"}}})
     });
     groups.into_iter().map(group).chain(waking).map(|tree| line("endpointslices", &tree)).collect()
@@ -295,7 +297,8 @@ mod tests {
         for key in [REQUEST_ANNOTATION, RESTART_ANNOTATION, REPORT_ANNOTATION] {
             let (peer, own) =
                 node(&json!({"metadata": {"name": "n", "annotations": {key: "x", "dhow.dev/key-id": "k"}}}));
-            let (peer, own) = (format!("{peer:?}"), format!("{own:?}"));
+            let peer = format!("{peer:?}");
+            let own = format!("{own:?}");
             assert!(!peer.contains(key) && own.contains(key) && own.contains("key-id"), "{peer} {own}");
         }
     }

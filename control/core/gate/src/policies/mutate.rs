@@ -65,7 +65,8 @@ impl Policies {
 
 impl ConfigError<'_> {
     fn message(&self) -> String {
-        let (policy, why) = (&self.policy.name, &self.why);
+        let policy = &self.policy.name;
+        let why = &self.why;
         match self.binding {
             Some(binding) => format!("policy '{policy}' with binding '{}' denied request: {why}", binding.name),
             None => format!("policy \"{policy}\" denied request: {why}"),

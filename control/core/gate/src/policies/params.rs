@@ -66,7 +66,8 @@ impl Binding {
             kind.from_stored(&mut tree);
             Ok(tree)
         };
-        let (resource, view) = (kind.stored().resource(), world.view);
+        let resource = kind.stored().resource();
+        let view = world.view;
         // All are requested before any result is used, so that one webhook call converts them.
         let found: Vec<Result<Tree, String>> = if wanted.name.is_empty() {
             let all = view.list_in(&resource, namespace);

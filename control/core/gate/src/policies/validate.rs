@@ -31,7 +31,9 @@ impl Findings {
 impl Policies {
     /// Judges a request. All policies are asked, and the first one that denies it is named.
     pub(crate) fn validate(&self, request: &Request, world: PolicyContext<'_>) -> (Findings, Result<(), ApiError>) {
-        let (mut findings, mut failures, mut refusal) = (Findings::default(), Vec::new(), None);
+        let mut findings = Findings::default();
+        let mut failures = Vec::new();
+        let mut refusal = None;
         let mut variables: Option<(Kind, Variables)> = None;
         for invocation in invocations(&self.validating, request, world) {
             let invocation = invocation.and_then(|invocation| {
@@ -51,7 +53,8 @@ impl Policies {
                     continue;
                 }
             };
-            let (policy, binding) = (invocation.policy, invocation.binding);
+            let policy = invocation.policy;
+            let binding = invocation.binding;
             let Some((_, variables)) = &variables else { continue };
             let review = variables.with(&invocation.params, world.view, |input| policy.expressions.review(input));
             for Denial { index, message, reason } in review.denials {

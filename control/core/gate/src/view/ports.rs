@@ -48,7 +48,8 @@ impl PortIndex {
     }
 
     fn put_service(&mut self, key: &Key, service: Option<&Arc<Object>>) {
-        let (namespace, name) = (key.namespace.clone(), key.name.clone());
+        let namespace = key.namespace.clone();
+        let name = key.name.clone();
         self.table.remove(&Holder { kind: HolderKind::Service, namespace, name });
         self.pooled.remove(key);
         self.balancers.remove(key);

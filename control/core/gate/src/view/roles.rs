@@ -71,7 +71,8 @@ impl Policy {
     }
 
     fn insert(&mut self, view: &dyn View, object: &Object) {
-        let (Key { namespace, name, .. }, tree) = (&object.key, object.tree());
+        let Key { namespace, name, .. } = &object.key;
+        let tree = object.tree();
         let Some(role) = role_key(&tree["roleRef"], namespace) else { return };
         let binding = Binding { subjects: meta::list(&tree, "subjects").into(), rules: self.rules(view, &role), role };
         self.bindings.entry(namespace.clone()).or_default().insert(name.clone(), binding);

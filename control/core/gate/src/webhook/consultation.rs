@@ -88,7 +88,8 @@ impl Consultation {
     /// The warnings of the verdicts, each once.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings: Vec<String> = Vec::new();
-        let (verdicts, findings) = (self.verdicts.borrow(), self.findings.borrow());
+        let verdicts = self.verdicts.borrow();
+        let findings = self.findings.borrow();
         for warning in findings.warnings.iter().chain(verdicts.iter().flat_map(|(_, verdict)| &verdict.warnings)) {
             if !warnings.contains(warning) {
                 warnings.push(warning.clone());

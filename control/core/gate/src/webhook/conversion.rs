@@ -87,7 +87,8 @@ impl<'a> Conversion<'a> {
         }
         for (field, words) in [("name", "name"), ("namespace", "namespace"), ("uid", "UID")] {
             let path = format!("metadata.{field}");
-            let (old, new) = (meta::text(old, &path), meta::text(new, &path));
+            let old = meta::text(old, &path);
+            let new = meta::text(new, &path);
             if old != new {
                 return Err(format!("must have the same {words}: {old} != {new}"));
             }

@@ -69,7 +69,8 @@ impl<'a> Mutation<'a> {
 
     /// Takes what a webhook has answered, or why there is no answer.
     pub fn answered(&mut self, call: &Call<'_>, reply: Result<Tree, String>) -> Result<(), ApiError> {
-        let (webhook, round) = (call.webhook, usize::from(self.only.is_some()));
+        let webhook = call.webhook;
+        let round = usize::from(self.only.is_some());
         let place = format!("webhook.admission.k8s.io/round_{round}_index_{}", call.at);
         let (answer, changed) = match self.read(call, reply) {
             Ok(read) => read,

@@ -38,7 +38,8 @@ pub(super) fn answer(tree: &Tree, version: &str, uid: &str, webhook_type: Webhoo
         if told != uid {
             return Err(format!("expected response.uid={}, got {}", field::quote(uid), field::quote(told)));
         }
-        let (group_version, kind) = (meta::api_version(tree), meta::kind(tree));
+        let group_version = meta::api_version(tree);
+        let kind = meta::kind(tree);
         if (group_version, kind) != ("admission.k8s.io/v1", "AdmissionReview") {
             let slash = if group_version.contains('/') { "" } else { "/" };
             return Err(format!(
@@ -62,7 +63,8 @@ pub(super) fn answer(tree: &Tree, version: &str, uid: &str, webhook_type: Webhoo
 }
 
 fn patch(response: &Tree, is_strict: bool, webhook_type: WebhookType) -> Result<Option<Tree>, String> {
-    let (text, ty) = (meta::text(response, "patch"), meta::at(response, "patchType"));
+    let text = meta::text(response, "patch");
+    let ty = meta::at(response, "patchType");
     if webhook_type == WebhookType::Validating {
         return match (text.is_empty(), ty) {
             (false, _) if is_strict => Err("validating webhook may not return response.patch".to_owned()),
@@ -96,7 +98,8 @@ fn patch(response: &Tree, is_strict: bool, webhook_type: WebhookType) -> Result<
 /// The refusal that a webhook has asked for.
 pub(super) fn refusal(webhook: &str, status: &Tree) -> ApiError {
     let denied = format!("admission webhook {} denied the request", field::quote(webhook));
-    let (message, reason) = (meta::text(status, "message"), meta::text(status, "reason"));
+    let message = meta::text(status, "message");
+    let reason = meta::text(status, "reason");
     let message = match (message, reason) {
         ("", "") => format!("{denied} without explanation"),
         ("", reason) => format!("{denied}: {reason}"),

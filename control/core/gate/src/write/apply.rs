@@ -84,7 +84,8 @@ pub fn apply_scale(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, apply: Apply<
 }
 
 fn check_config(config: &Tree, api_version: &str, kind: &str) -> Result<(), ApiError> {
-    let (given_version, given_kind) = (meta::api_version(config), meta::kind(config));
+    let given_version = meta::api_version(config);
+    let given_kind = meta::kind(config);
     if given_version.is_empty() || given_kind.is_empty() {
         return Err(ApiError::bad_request(format!("invalid object type: {given_version}/, Kind={given_kind}")));
     }
@@ -104,7 +105,9 @@ fn refuse(why: Refusal, config: &Tree) -> ApiError {
     match why {
         // Upstream gives this as a plain error, which becomes a 500 without a reason.
         Refusal::Untyped(why) => {
-            let (namespace, name, kind) = (meta::namespace(config), meta::name(config), meta::kind(config));
+            let namespace = meta::namespace(config);
+            let name = meta::name(config);
+            let kind = meta::kind(config);
             let version = meta::api_version(config);
             let slash = if version.contains('/') { "" } else { "/" };
             let of = format!("{namespace}/{name}; {slash}{version}, Kind={kind}");

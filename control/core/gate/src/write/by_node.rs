@@ -44,7 +44,8 @@ pub(super) fn check(
         meta::set(new, "metadata", old["metadata"].clone());
         return check_status(ctx, kind, object, old, new);
     }
-    let (old, resource) = (old.map(|(_, tree)| tree), kind.resource());
+    let old = old.map(|(_, tree)| tree);
+    let resource = kind.resource();
     meta::set_or_remove(
         new,
         "metadata.managedFields",

@@ -33,7 +33,8 @@ fn webhooks<'a>(
 
 /// Lets policies, then webhooks change a draft. What they leave out is filled again, and whoever wants to look again does so once.
 pub(super) fn mutate(ctx: &Context<'_>, mut draft: Draft) -> Result<Draft, ApiError> {
-    let (operation, below) = (operation(draft.old.as_ref()), draft.part.as_subresource());
+    let operation = operation(draft.old.as_ref());
+    let below = draft.part.as_subresource();
     let Some(webhooks) = webhooks(ctx, operation, &draft.kind, below) else { return Ok(draft) };
     let request = request(ctx, webhooks, &draft.kind, draft.old.as_ref(), &draft.new, draft.part);
     let mut request = hide(request);

@@ -21,7 +21,8 @@ pub fn delete(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, options: &DeleteOp
 }
 
 fn plan_deletion(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, options: &DeleteOptions) -> Result<Plan, ApiError> {
-    let (served, kind) = (kind, kind.stored());
+    let served = kind;
+    let kind = kind.stored();
     if let Some(why) = kind.keeps(name.name) {
         return Err(ApiError::refused(&kind.resource(), name.name, why));
     }

@@ -65,7 +65,8 @@ fn charge(ctx: &Context<'_>, pod: &Object) -> Result<Option<Op>, ApiError> {
     }
     let mut tree = budget.tree();
     let number = |field: &str| meta::int(&tree, field).unwrap_or(0);
-    let (healthy, desired) = (number("status.currentHealthy"), number("status.desiredHealthy"));
+    let healthy = number("status.currentHealthy");
+    let desired = number("status.desiredHealthy");
     if !is_ready(&status) {
         // It does not count as healthy, so its end disrupts nothing.
         let always = meta::text(&tree, "spec.unhealthyPodEvictionPolicy") == "AlwaysAllow";
@@ -89,7 +90,8 @@ fn charge(ctx: &Context<'_>, pod: &Object) -> Result<Option<Op>, ApiError> {
     let mut pods = meta::at(&tree, "status.disruptedPods").cloned().unwrap_or_else(|| json!({}));
     pods[&*pod.key.name] = ctx.now.to_rfc3339().into();
     meta::set(&mut tree, "status.disruptedPods", pods);
-    let (key, expect) = (budget.key.clone(), Expect::At(budget.revision));
+    let key = budget.key.clone();
+    let expect = Expect::At(budget.revision);
     Ok(Some(Op::Put { key, value: encode(&tree)?, expect, expires: None }))
 }
 

@@ -28,7 +28,8 @@ pub(super) fn track(ctx: &Context<'_>, served: &Kind, old: Option<&Tree>, new: &
     if served.is_stored() {
         return owners::track(served, old, new, by, ctx.conversions);
     }
-    let (old, mut tracked) = (old.map(|old| super::shown(served, old)), super::shown(served, new));
+    let old = old.map(|old| super::shown(served, old));
+    let mut tracked = super::shown(served, new);
     owners::track(served, old.as_ref(), &mut tracked, by, ctx.conversions);
     meta::set_or_remove(new, MANAGED_FIELDS, meta::remove(&mut tracked, MANAGED_FIELDS));
 }

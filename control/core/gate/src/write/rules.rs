@@ -67,7 +67,8 @@ fn definition_faults(new: &Tree, old: Option<&Tree>) -> Faults {
     let mut faults = Faults::new();
     for (index, version) in meta::list(new, "spec.versions").iter().enumerate() {
         let Some(schema) = schema_of(version).filter(|schema| !is_known(schema)) else { continue };
-        let (versions, part) = (Path::root("spec.versions"), "schema.openAPIV3Schema");
+        let versions = Path::root("spec.versions");
+        let part = "schema.openAPIV3Schema";
         faults.extend(rules::check(&versions.index(index).field(part), &schema));
     }
     faults

@@ -138,7 +138,8 @@ pub fn patch(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, patch: Patch<'_>) -
 /// The first half of [`patch`].
 pub fn draft_patch(ctx: &Context<'_>, served: &Kind, name: Name<'_>, patch: Patch<'_>) -> Result<Draft, ApiError> {
     let object = existing(ctx, served, name)?;
-    let (schema, beside_spec_alone) = (served.schema(), patch.is_beside_spec() && !served.is_custom());
+    let schema = served.schema();
+    let beside_spec_alone = patch.is_beside_spec() && !served.is_custom();
     let stored = served.stored();
     let old_tree = if beside_spec_alone { without_spec(stored, &object) } else { tree_of(stored, &object) };
     // A patch is of the object as its client sees it.
@@ -254,7 +255,8 @@ pub(super) fn check_version(kind: &Kind, tree: &Tree, old: &Object) -> Result<()
 
 /// Gives a new form of an object what the old one has and clients need not say, and its defaults.
 pub(super) fn fill(ctx: &Context<'_>, served: &Kind, old: Old, mut new: Tree, part: Part) -> Result<Draft, ApiError> {
-    let (kind, mut rng) = (served.stored(), Rng::new(ctx.seed));
+    let kind = served.stored();
+    let mut rng = Rng::new(ctx.seed);
     meta::remove(&mut new, "metadata.selfLink");
     meta::set_resource_version(&mut new, &old.object.revision.to_string());
     for field in ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"] {
@@ -285,9 +287,11 @@ pub(super) fn plan(
     part: Part,
     mut rng: Rng,
 ) -> Result<Plan, ApiError> {
-    let (kind, Old { object, tree: old_tree }) = (served.stored(), old);
+    let kind = served.stored();
+    let Old { object, tree: old_tree } = old;
     let attributes = Attributes { ctx, kind, old: Some(old_tree), part };
-    let (mut warnings, mut claimed) = (Vec::new(), Vec::new());
+    let mut warnings = Vec::new();
+    let mut claimed = Vec::new();
     match part {
         Part::Main => {
             kind.prepare_update(&mut new, old_tree);

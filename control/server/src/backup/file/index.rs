@@ -56,7 +56,9 @@ impl Located {
 impl VolumeIndex {
     /// Reads and checks a backup that was written at this time. Blocks.
     pub fn read(input: &mut dyn Read, written: Time) -> io::Result<Self> {
-        let (mut found, mut list, offset) = (Self::default(), VolumeList::default(), Cell::new(0));
+        let mut found = Self::default();
+        let mut list = VolumeList::default();
+        let offset = Cell::new(0);
         let Some(mut reader) = VolumeReader::open(Counted(input, &offset))? else { return Ok(found) };
         loop {
             let next = reader.next_volume().and_then(|next| {
@@ -65,7 +67,8 @@ impl VolumeIndex {
                     found.archives.entry(name.volume).and_modify(|located| located.damaged = Some(files));
                     return Ok(true);
                 }
-                let (part, start) = (name.part(VOLUMES), offset.get());
+                let part = name.part(VOLUMES);
+                let start = offset.get();
                 found.archives.remove(&name.volume);
                 list.add(name.clone(), content)?;
                 if list.restorable.last() == Some(&name) {
@@ -187,10 +190,13 @@ mod tests {
     /// Each word is a part: a volume, and whether it is whole (`+`), half (`/`), skipped (`-`) or deleted (`x`). `!` is
     /// the list of its damaged files.
     fn backup(words: &str) -> Vec<u8> {
-        let (dir, mut archive) = (tempfile::tempdir().unwrap(), Vec::new());
+        let dir = tempfile::tempdir().unwrap();
+        let mut archive = Vec::new();
         std::fs::write(dir.path().join("file"), [1; 1000]).unwrap();
         dhow_volume::write_archive(dir.path(), &mut archive, dhow_volume::Limits::new(u64::MAX)).unwrap();
-        let (mut head, mut parts, mut names) = (Vec::new(), Vec::new(), Names::default());
+        let mut head = Vec::new();
+        let mut parts = Vec::new();
+        let mut names = Names::default();
         for (volume, kind) in words.split(' ').map(|word| word.split_at(1)) {
             let (prefix, mut content) = match kind {
                 "+" => (VOLUMES, &archive[..]),
@@ -221,7 +227,8 @@ mod tests {
             let mut file = backups.next().unwrap();
             file[500] ^= u8::from(is_damaged);
             for (time, new) in (0..).map(Time::from_secs).zip(backups) {
-                let (earlier, mut out) = (VolumeIndex::read(&mut &file[..], time).unwrap(), Vec::new());
+                let earlier = VolumeIndex::read(&mut &file[..], time).unwrap();
+                let mut out = Vec::new();
                 assert_eq!(earlier.damage.is_some(), is_damaged);
                 let open_at = |at| Ok(&file[usize::try_from(at).unwrap()..]);
                 earlier.fill_in(&mut &new[..], &mut out, IfDamaged::KeepEarlier, open_at).unwrap();

@@ -81,7 +81,8 @@ impl Bundle {
             definitions: Vec<Tree>,
             parts: Map<String, Tree>,
         }
-        let (mut definitions, mut parts) = (Vec::new(), Parts::default());
+        let mut definitions = Vec::new();
+        let mut parts = Parts::default();
         for text in self.files {
             let file: File = serde_yaml::from_str(text).expect("a built-in file is valid");
             definitions.extend(file.definitions);

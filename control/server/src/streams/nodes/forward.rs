@@ -142,7 +142,8 @@ impl Nodes {
         }
         loop {
             subscriber.wake.notified().await;
-            let (changed, mut lines) = (std::mem::take(&mut *subscriber.changed.lock()), Vec::new());
+            let changed = std::mem::take(&mut *subscriber.changed.lock());
+            let mut lines = Vec::new();
             for node in changed {
                 let agents = self.lock().own_agents(&node);
                 serde_json::to_writer(&mut lines, &Announcement { node, agents })?;
@@ -155,8 +156,10 @@ impl Nodes {
 
 /// Joins two streams. A reset of one resets the other, but a side that stops reading still has its own bytes delivered.
 async fn splice(caller: BiStream, node: BiStream) -> io::Result<()> {
-    let ((from_caller, to_caller), (from_node, to_node)) = (tokio::io::split(caller), tokio::io::split(node));
-    let (mut request, mut response) = (pin!(copy(from_caller, to_node)), pin!(copy(from_node, to_caller)));
+    let (from_caller, to_caller) = tokio::io::split(caller);
+    let (from_node, to_node) = tokio::io::split(node);
+    let mut request = pin!(copy(from_caller, to_node));
+    let mut response = pin!(copy(from_node, to_caller));
     tokio::select! {
         copied = &mut request => {
             copied?;

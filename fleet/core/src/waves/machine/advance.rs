@@ -80,7 +80,8 @@ fn paused(round: &mut Round<'_>) -> Stop {
 
 fn updating(round: &mut Round<'_>) -> Stop {
     let is_updating = |node: &Node<'_>| round.is_pending(node) && round.record.started.contains_key(node.member.name);
-    let (names, ailment) = (round.names(is_updating)?, round.nodes.iter().find_map(|node| round.ailment(node)));
+    let names = round.names(is_updating)?;
+    let ailment = round.nodes.iter().find_map(|node| round.ailment(node));
     let ailment = ailment.map(|workload| format!("; {workload} is not healthy")).unwrap_or_default();
     Some((Phase::Progressing, format!("updating {names}{ailment}")))
 }
@@ -112,7 +113,8 @@ fn observing(round: &mut Round<'_>) -> Stop {
     // A node counts as online for several heartbeats after its death, which may be longer than the pause.
     let (unheard, heard): (Vec<&Node<'_>>, _) = running.iter().partition(|it| since < end && it.member.heard < end);
     for node in heard {
-        let (name, pause_ms) = (node.member.name, round.rollout.settings.pause_ms);
+        let name = node.member.name;
+        let pause_ms = round.rollout.settings.pause_ms;
         if round.record.watched.get(name).copied().is_some_and(|since| round.has_come(since + pause_ms)) {
             round.record.watched.remove(name);
             round.record.passed.insert(name.to_owned());
@@ -140,7 +142,8 @@ fn continue_waves(round: &mut Round<'_>) -> Stop {
 
 /// A revision spreads only on evidence that it works, never for lack of bad news.
 fn leave_first_wave(round: &mut Round<'_>) -> Stop {
-    let (settings, revision) = (round.rollout.settings, &round.record.revision);
+    let settings = round.rollout.settings;
+    let revision = &round.record.revision;
     let mut nodes = round.nodes.iter().filter(|node| node.takes_part());
     if round.record.has_spread() {
         return None;
@@ -237,10 +240,12 @@ impl Round<'_> {
 
     /// Adds Sites to a wave, and lets as many nodes of the waves start as their Sites and limits allow.
     fn start(&mut self, wave: usize, sites: Vec<String>) -> Stop {
-        let (mut in_site, mut used) = (BTreeMap::<Option<&str>, usize>::new(), BTreeMap::<&str, usize>::new());
+        let mut in_site = BTreeMap::<Option<&str>, usize>::new();
+        let mut used = BTreeMap::<&str, usize>::new();
         let mut names = Vec::new();
         for node in self.nodes {
-            let (member, is_new) = (node.member, sites.iter().any(|site| *site == node.site));
+            let member = node.member;
+            let is_new = sites.iter().any(|site| *site == node.site);
             if is_new && node.rests_updated() {
                 self.record.watched.insert(member.name.to_owned(), UNTIMED);
             } else if is_new && !member.is_online && member.progress == Progress::Updated {

@@ -57,7 +57,8 @@ impl Brotli {
     pub fn process(&mut self, flush: i32, input: TypedArray<'_, u8>, output: TypedArray<'_, u8>) -> Vec<i32> {
         // SAFETY: the arrays do not overlap, and no JavaScript runs meanwhile.
         let (input, output) = unsafe { (&*contents(&input), &mut *contents(&output)) };
-        let (mut unread, mut free) = (input.len(), output.len());
+        let mut unread = input.len();
+        let mut free = output.len();
         let status = match &mut self.state {
             State::Encoder(state) => {
                 let operation = match flush {

@@ -10,7 +10,8 @@ pub fn contents(array: &TypedArray<'_, u8>) -> *mut [u8] {
 
 /// Converts a string's UTF-16 code units, which need not be well formed.
 fn convert<'js>(text: &rquickjs::String<'js>, to_bytes: fn(&[u16]) -> Vec<u8>) -> Result<TypedArray<'js, u8>> {
-    let (ctx, mut length) = (text.ctx().as_raw().as_ptr(), 0);
+    let ctx = text.ctx().as_raw().as_ptr();
+    let mut length = 0;
     // SAFETY: the units are valid until they are freed.
     let bytes = unsafe {
         let units = qjs::JS_ToCStringLenUTF16(ctx, &mut length, text.as_raw());
@@ -26,7 +27,9 @@ fn convert<'js>(text: &rquickjs::String<'js>, to_bytes: fn(&[u16]) -> Vec<u8>) -
 
 /// Accepts both alphabets, skips other characters and stops at padding, as Node.js does.
 fn base64(units: &[u16]) -> Vec<u8> {
-    let (mut bytes, mut bits, mut count) = (Vec::with_capacity(units.len() / 4 * 3 + 2), 0u32, 0);
+    let mut bytes = Vec::with_capacity(units.len() / 4 * 3 + 2);
+    let mut bits = 0u32;
+    let mut count = 0;
     for &unit in units {
         let digit = match unit as u8 {
             it @ b'A'..=b'Z' => it - b'A',

@@ -109,7 +109,9 @@ impl Parser {
                 // SAFETY: it only reads the parser.
                 let keep_alive = unsafe { sys::llhttp_should_keep_alive(raw) } != 0;
                 let number = if raw.type_ == sys::HTTP_REQUEST as u8 { raw.method.into() } else { raw.status_code };
-                let (line, fields, upgrade) = (take(&mut state.line), state.take_fields(), raw.upgrade != 0);
+                let line = take(&mut state.line);
+                let fields = state.take_fields();
+                let upgrade = raw.upgrade != 0;
                 let head =
                     ("head", position, raw.http_major, raw.http_minor, fields, number, line, upgrade, keep_alive);
                 Some(List(head).into_js(ctx))

@@ -204,7 +204,8 @@ impl Socket {
 
 impl Connection {
     fn new(input: InputStream, output: OutputStream, id: u32) -> Self {
-        let (readable, writable) = (Watch::new(input.subscribe(), id), Watch::new(output.subscribe(), id));
+        let readable = Watch::new(input.subscribe(), id);
+        let writable = Watch::new(output.subscribe(), id);
         Self { readable, writable, input, output, staged: VecDeque::new() }
     }
 

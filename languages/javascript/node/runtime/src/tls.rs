@@ -87,7 +87,10 @@ impl Session {
 
     /// Takes bytes from the peer. The text before a fault is valid.
     pub fn receive<'js>(&mut self, ctx: Ctx<'js>, bytes: Bytes) -> Result<Object<'js>> {
-        let (mut rest, mut text, mut has_ended, mut fault) = (&bytes.0[..], Vec::new(), false, None);
+        let mut rest = &bytes.0[..];
+        let mut text = Vec::new();
+        let mut has_ended = false;
+        let mut fault = None;
         while !rest.is_empty() && !has_ended && fault.is_none() {
             fault = match self.connection.read_tls(&mut rest) {
                 Ok(_) => self.connection.process_new_packets().err().map(|error| error.to_string()),

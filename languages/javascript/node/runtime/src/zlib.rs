@@ -22,7 +22,8 @@ impl Stream {
     #[qjs(constructor)]
     pub fn new(ctx: Ctx<'_>, deflates: bool, bits: i32, level: i32, memory: i32, strategy: i32) -> Result<Self> {
         let mut stream = Self { raw: Box::new(MaybeUninit::zeroed()), deflates };
-        let (raw, size) = (stream.raw.as_mut_ptr(), size_of::<z::z_stream>() as i32);
+        let raw = stream.raw.as_mut_ptr();
+        let size = size_of::<z::z_stream>() as i32;
         // SAFETY: zeros select the default allocator.
         let status = unsafe {
             if deflates {
@@ -36,7 +37,9 @@ impl Stream {
 
     /// Returns the status, and how much of the input and of the output is left.
     pub fn process(&mut self, flush: i32, input: TypedArray<'_, u8>, output: TypedArray<'_, u8>) -> Vec<i32> {
-        let (raw, input, output) = (self.raw.as_mut_ptr(), contents(&input), contents(&output));
+        let raw = self.raw.as_mut_ptr();
+        let input = contents(&input);
+        let output = contents(&output);
         // SAFETY: both arrays outlive the call, and the stream does not keep them.
         unsafe {
             ((*raw).next_in, (*raw).avail_in) = (input.cast(), input.len() as u32);
@@ -57,7 +60,8 @@ impl Stream {
     }
 
     pub fn set_dictionary(&mut self, dictionary: TypedArray<'_, u8>) -> i32 {
-        let (raw, bytes) = (self.raw.as_mut_ptr(), contents(&dictionary));
+        let raw = self.raw.as_mut_ptr();
+        let bytes = contents(&dictionary);
         let set = if self.deflates { z::deflateSetDictionary } else { z::inflateSetDictionary };
         // SAFETY: the library copies the dictionary.
         unsafe { set(raw, bytes.cast::<u8>(), bytes.len() as u32) }

@@ -138,7 +138,8 @@ impl Line {
         let (fitting, rest) = bytes.split_at(bytes.len().min(LINE_BYTES_MAX - self.len));
         self.kept[self.len..][..fitting.len()].copy_from_slice(fitting);
         self.len += fitting.len();
-        let (tail, count) = (&mut self.kept[LINE_BYTES_MAX - TAIL_BYTES..], rest.len().min(TAIL_BYTES));
+        let tail = &mut self.kept[LINE_BYTES_MAX - TAIL_BYTES..];
+        let count = rest.len().min(TAIL_BYTES);
         tail.copy_within(count.., 0);
         tail[TAIL_BYTES - count..].copy_from_slice(&rest[rest.len() - count..]);
     }

@@ -62,7 +62,8 @@ impl Tables {
         // An untrusted node could report the address of any server, and so divert its clients to a load balancer.
         let is_believed = |name: &NodeName| *name == self.config.node || self.is_trusted(name) || to.ip().is_loopback();
         let nodes = self.node_addresses.get(&to.ip()).into_iter().flatten().filter(|name| is_believed(name));
-        let (is_node, is_pooled) = (nodes.clone().next().is_some(), self.pool_addresses.contains_key(&to.ip()));
+        let is_node = nodes.clone().next().is_some();
+        let is_pooled = self.pool_addresses.contains_key(&to.ip());
         // Another node's proxy may have other ports than this one's, or Gateways that this node does not watch.
         // A node can report any address, so its word does not count for one from a pool.
         let mut others = nodes.filter(|name| !is_pooled && **name != self.config.node);

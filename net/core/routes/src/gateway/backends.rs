@@ -13,7 +13,9 @@ impl<'a> Resolver<'a> {
     /// The `ResolvedRefs` condition of a route.
     pub(super) fn resolve_backends(&self, route: &Route, parent: &Parent) -> Condition {
         for backend in route.rules.iter().flat_map(|rule| rule.backends.iter().chain(&rule.mirrors)) {
-            let (name, port, proto) = (&backend.service, backend.port, protocol(route.kind).transport());
+            let name = &backend.service;
+            let port = backend.port;
+            let proto = protocol(route.kind).transport();
             let (reason, words) = if !backend.is_service {
                 ("InvalidKind", format!("backend `{}` is not a Service", name.name))
             } else if !self.may_use((route, parent), backend) {
@@ -47,7 +49,8 @@ impl<'a> Resolver<'a> {
             let mut resolve = |all: &[BackendRef]| -> Vec<Backend<Upstream>> {
                 all.iter().map(|backend| self.backend((route, parent), backend, through)).collect()
             };
-            let (backends, mirrors) = (resolve(&rule.backends), resolve(&rule.mirrors));
+            let backends = resolve(&rule.backends);
+            let mirrors = resolve(&rule.mirrors);
             rules.extend(rule.matches.iter().map(|(path, conditions)| Rule {
                 conditions: conditions.clone(),
                 backends: backends.clone(),
@@ -75,7 +78,8 @@ impl<'a> Resolver<'a> {
             checks: self.backend_tls.checks(&backend.service, &member.gateway.name),
             client_key: member.client_key.clone(),
         });
-        let (port, protocol) = (PortRef::Number(backend.port), protocol(route.kind));
+        let port = PortRef::Number(backend.port);
+        let protocol = protocol(route.kind);
         Backend {
             upstream: Upstream { service, port, protocol, tls: tls.unwrap_or_default(), follows_external_name: false },
             weight: backend.weight,

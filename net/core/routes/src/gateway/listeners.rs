@@ -169,7 +169,8 @@ impl<'a> Resolver<'a> {
                 valid += 1;
                 member.status.ports.extend(&served.frontends);
             }
-            let (name, kinds) = (listener.name.clone(), listener.kinds.clone());
+            let name = listener.name.clone();
+            let kinds = listener.kinds.clone();
             member.status.listeners.push(ListenerStatus { name, kinds, attached: 0, conditions });
             member.listeners.push(served);
         }

@@ -85,11 +85,13 @@ impl Route {
             port: meta::int(one, "port").and_then(|port| u16::try_from(port).ok()),
             reference: one.clone(),
         };
-        let (parents, given) = (meta::list(tree, "spec.parentRefs"), meta::list(tree, "spec.rules"));
+        let parents = meta::list(tree, "spec.parentRefs");
+        let given = meta::list(tree, "spec.rules");
         // Without rules, all requests match and get an error.
         let given = if given.is_empty() { std::slice::from_ref(&Tree::Null) } else { given };
         let mut reader = Reader { kind, route: &name, patterns: Patterns::default(), faults: Vec::new() };
-        let (mut rules, mut problems) = (Vec::new(), Vec::new());
+        let mut rules = Vec::new();
+        let mut problems = Vec::new();
         for (at, one) in given.iter().enumerate() {
             let mut rule = reader.rule(one);
             if !reader.faults.is_empty() {
@@ -184,7 +186,8 @@ impl Reader<'_> {
     }
 
     fn filters(&mut self, tree: &Tree) -> (Policy, Vec<BackendRef>) {
-        let (mut policy, mut mirrors) = (Policy::default(), Vec::new());
+        let mut policy = Policy::default();
+        let mut mirrors = Vec::new();
         for filter in meta::list(tree, "filters") {
             if let Err(why) = take_filter(self.route, filter, &mut policy, &mut mirrors) {
                 self.faults.push(Problem::new(UNSUPPORTED, why));
@@ -230,7 +233,8 @@ impl Reader<'_> {
         if self.kind != RouteKind::Grpc && !meta::text(tree, "method").is_empty() {
             conditions.method = Method::from_bytes(meta::text(tree, "method").as_bytes()).ok();
         }
-        let (headers, query) = (meta::list(tree, "headers"), meta::list(tree, "queryParams"));
+        let headers = meta::list(tree, "headers");
+        let query = meta::list(tree, "queryParams");
         if headers.len() + query.len() > HEADERS_MAX {
             self.faults.push(Problem::refusal(UNSUPPORTED, format!("a match has more than {HEADERS_MAX} conditions")));
         }
@@ -252,7 +256,8 @@ impl Reader<'_> {
 
     /// The path of a call of gRPC: `/service/method`.
     fn call(&mut self, tree: &Tree) -> Path {
-        let (service, method) = (meta::text(tree, "method.service"), meta::text(tree, "method.method"));
+        let service = meta::text(tree, "method.service");
+        let method = meta::text(tree, "method.method");
         if meta::text(tree, "method.type") == "RegularExpression" {
             let part = |text: &str| if text.is_empty() { "[^/]+".to_owned() } else { format!("(?:{text})") };
             return self.path(&format!("/{}/{}", part(service), part(method)));

@@ -9,7 +9,8 @@ use std::sync::Arc;
 /// Everything that nodes serve for a Service, apart from its cluster addresses. Leaves out the external IPs that
 /// admission refuses, which an earlier release may have stored.
 pub fn service_claims(tree: &Value) -> Vec<Claim> {
-    let (metadata, spec) = (&tree["metadata"], &tree["spec"]);
+    let metadata = &tree["metadata"];
+    let spec = &tree["spec"];
     let class = text(&spec["loadBalancerClass"]);
     let is_balanced = spec["type"] == "LoadBalancer" && matches!(class, "" | LOAD_BALANCER_CLASS);
     // The other entries are the nodes' addresses.
@@ -31,8 +32,10 @@ pub fn service_claims(tree: &Value) -> Vec<Claim> {
     if wanted.is_empty() || metadata["labels"].get(PROXY_NAME_LABEL).is_some() {
         return Vec::new();
     }
-    let (namespace, name) = (text(&metadata["namespace"]).into(), text(&metadata["name"]).into());
-    let (holder, dates) = (Arc::new(Holder { kind: HolderKind::Service, namespace, name }), Dates::read(tree));
+    let namespace = text(&metadata["namespace"]).into();
+    let name = text(&metadata["name"]).into();
+    let holder = Arc::new(Holder { kind: HolderKind::Service, namespace, name });
+    let dates = Dates::read(tree);
     let claim = |(usage, at, index)| Claim { at, usage, since: dates.since(usage, at), holder: holder.clone(), index };
     wanted.into_iter().map(claim).collect()
 }

@@ -64,7 +64,8 @@ impl Claims {
     /// Decides whether a socket may be open, and returns the namespace that pays for it, if any. `is_own` tells the
     /// node's addresses.
     pub fn grant(&self, request: &SocketRequest, is_own: impl Fn(IpAddr) -> bool) -> Result<Option<Arc<str>>, Denial> {
-        let (frontend, ip) = (request.frontend, request.socket.ip());
+        let frontend = request.frontend;
+        let ip = request.socket.ip();
         let port = (frontend.proto, request.socket.port());
         let is_on_nodes =
             frontend.address.is_none() || self.own_ips.is_some_and(|own| own.iter().any(|own| overlap(own, ip)));
@@ -116,7 +117,8 @@ impl Claims {
 
     /// The first claims to the single addresses that a socket is in the way of.
     fn firsts_at(&self, frontend: Frontend, socket: SocketAddr) -> impl Iterator<Item = &Claim> {
-        let (ip, port) = (socket.ip(), socket.port());
+        let ip = socket.ip();
+        let port = socket.port();
         let any = if ip.is_ipv4() { IpAddr::from([0_u8; 4]) } else { IpAddr::from([0_u8; 16]) };
         let exact = [ip, any].map(|ip| self.queue(Frontend { address: Some(ip), port, ..frontend }).next());
         let all = self.queues_of((frontend.proto, port)).take_while(move |_| ip.is_unspecified());

@@ -53,7 +53,8 @@ pub struct EnvFileContent {
 impl EnvFileContent {
     /// Reads the text of a file.
     pub fn parse(text: &str) -> Self {
-        let (mut values, mut lines) = (BTreeMap::new(), (1..).zip(text.lines()));
+        let mut values = BTreeMap::new();
+        let mut lines = (1..).zip(text.lines());
         let fault = loop {
             match next(&mut lines) {
                 Ok(Some((name, value))) => {

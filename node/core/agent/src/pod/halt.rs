@@ -122,7 +122,9 @@ impl PodRun {
             HookKind::PreStop => lifecycle.pre_stop.clone(),
         });
         let Some(handler) = handler.filter(|_| container.part != ContainerRole::Init) else { return false };
-        let (attempt, handler, pod) = (container.attempt.unwrap_or(0), Box::new(handler), self.pod.clone());
+        let attempt = container.attempt.unwrap_or(0);
+        let handler = Box::new(handler);
+        let pod = self.pod.clone();
         out.push(Out::Hook { at: self.container_ref(at), attempt, hook, handler, timeout_ms, pod });
         true
     }

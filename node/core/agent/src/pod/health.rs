@@ -179,12 +179,14 @@ impl PodRun {
     pub(crate) fn unsaved_files(&self) -> Option<ConditionReason> {
         let containers = || self.containers.iter().filter(|it| it.part != ContainerRole::Ephemeral);
         let stores = containers().find_map(|container| {
-            let (name, stores) = (&container.name, container.unsaved_stores.as_ref()?);
+            let name = &container.name;
+            let stores = container.unsaved_stores.as_ref()?;
             let message = format!("Container {name} has written to {stores}, and mounts no volume named `default`");
             Some(ConditionReason { reason: "NoStoreVolume", message })
         });
         let files = containers().find_map(|container| {
-            let (name, folders) = (&container.name, container.unsaved_folders.as_ref()?);
+            let name = &container.name;
+            let folders = container.unsaved_folders.as_ref()?;
             let message = format!("Container {name} has written files in {folders}, where no volume is mounted");
             Some(ConditionReason { reason: "NoVolume", message })
         });

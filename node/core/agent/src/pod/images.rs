@@ -69,7 +69,8 @@ impl PodRun {
         };
         self.event(now, Some(at), EventKind::Normal, "Pulled", message, out);
         let pod = self.pod_to_start(at);
-        let (reference, container) = (self.container_ref(at), &mut self.containers[at]);
+        let reference = self.container_ref(at);
+        let container = &mut self.containers[at];
         container.step = ContainerStep::Starting { halt: Halt::No };
         out.push(Out::Start { at: reference, attempt: container.next_attempt(), pod });
     }
@@ -116,7 +117,8 @@ impl PodRun {
         if is_first_start(&container.waiting) {
             container.waiting.message.clear();
         }
-        let (image, took) = (&container.image, short_duration(took_ms));
+        let image = &container.image;
+        let took = short_duration(took_ms);
         let later = if is_optimized { "" } else { "; optimized code follows in the background" };
         let message = format!("Successfully compiled image \"{image}\" in {took}{later}");
         self.event(now, Some(at), EventKind::Normal, "Compiled", message, out);

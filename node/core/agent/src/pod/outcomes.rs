@@ -62,7 +62,8 @@ impl PodRun {
             return;
         }
         let known = known.unwrap_or_else(|| {
-            let (container, (judge, last_error, message)) = (container.clone(), Default::default());
+            let container = container.clone();
+            let (judge, last_error, message) = Default::default();
             self.watched.push(WatchedWork { container, work, judge, last_error, message, told_at: now });
             self.watched.len() - 1
         });
@@ -77,7 +78,8 @@ impl PodRun {
             && now.ms_since(watched.told_at) >= RETELL_MS;
         if watched.judge.health() != before || is_outdated {
             watched.told_at = now;
-            let (recent, error) = (watched.judge.recent(), &watched.last_error);
+            let recent = watched.judge.recent();
+            let error = &watched.last_error;
             let share = format!("{} of {} when this was reported", recent.failed, recent.total());
             let noun = work.noun();
             watched.message = match work {

@@ -304,7 +304,8 @@ impl PodRun {
                 continue;
             }
             let of = |pod| (container.spec(pod).and_then(|spec| spec.resources.clone()), pod_resources(pod).cloned());
-            let (had, has) = (of(&before), of(&self.pod));
+            let had = of(&before);
+            let has = of(&self.pod);
             let applied = container.misfit.take().map_or(had, |misfit| (misfit.resources, misfit.pod_resources));
             container.misfit = (applied != has).then(|| {
                 Box::new(UnappliedResize { resources: applied.0, pod_resources: applied.1, until: None, fault: None })
@@ -322,7 +323,9 @@ impl PodRun {
         if !self.due(until, now) {
             return;
         }
-        let (pod, reference, container) = (self.pod.clone(), self.container_ref(at), &mut self.containers[at]);
+        let pod = self.pod.clone();
+        let reference = self.container_ref(at);
+        let container = &mut self.containers[at];
         let Some((spec, misfit)) = container.spec(&pod).zip(container.misfit.as_mut()) else { return };
         if wants_restart(&pod, spec, misfit) {
             container.renewed = true;

@@ -101,10 +101,13 @@ impl LinkParts {
     }
 
     async fn keep_first(&self, mut dialer: Dialer, outage: &Outage, nodes: &ControlNodes) {
-        let (control, up) = (dialer.control.clone(), &nodes.links);
-        let (mut profile, mut links) = (self.site.profile(), up.subscribe());
+        let control = dialer.control.clone();
+        let up = &nodes.links;
+        let mut profile = self.site.profile();
+        let mut links = up.subscribe();
         let mut members_changed = nodes.members_changed.subscribe();
-        let (mut backoff, mut spare_backoff) = (RETRY, SPARE_RETRY);
+        let mut backoff = RETRY;
+        let mut spare_backoff = SPARE_RETRY;
         loop {
             let quiet = Quiet::of(profile.borrow().as_ref());
             dialer.timing = Quiet::timing(quiet);
@@ -151,7 +154,8 @@ impl LinkParts {
     /// Keeps a second link through a load balancer during an outage of the first link's control node. It uses TCP,
     /// because a balancer sends this node's one UDP port to the same control node again.
     async fn keep_second(&self, mut dialer: Dialer, first: &Outage, nodes: &ControlNodes) {
-        let (mut backoff, mut served) = (SECOND_RETRY, JoinSet::new());
+        let mut backoff = SECOND_RETRY;
+        let mut served = JoinSet::new();
         loop {
             if !*first.borrow() {
                 backoff.reset();
@@ -165,8 +169,9 @@ impl LinkParts {
             dialer.timing = Quiet::timing(quiet);
             let Ok(link) = dialer.over_tcp().await else { continue };
             tracing::info!(control = dialer.control, "opened a second link, because a control node is out of service");
-            let (connection, second, (_current, replaced)) =
-                (link.connection.clone(), Outage::default(), oneshot::channel());
+            let connection = link.connection.clone();
+            let second = Outage::default();
+            let (_current, replaced) = oneshot::channel();
             let up = Up::new(link, nodes.links.clone(), self.switch.clone());
             served.spawn(boxed(self.clone().serve(up, quiet, second.clone(), nodes.clone(), replaced)));
             while served.try_join_next().is_some() {}
@@ -194,7 +199,9 @@ impl LinkParts {
         outage: &Outage,
         nodes: &ControlNodes,
     ) {
-        let (control, mut served, mut _current) = (dialer.control.clone(), JoinSet::new(), None);
+        let control = dialer.control.clone();
+        let mut served = JoinSet::new();
+        let mut _current = None;
         let why = loop {
             let connection = link.connection.clone();
             tracing::info!(control, over_tcp = connection.is_tunneled(), "connected to the control node");
@@ -276,7 +283,8 @@ impl LinkParts {
     }
 
     async fn return_to_udp(&self, dialer: &Dialer) -> Link {
-        let (mut backoff, mut fault) = (if dialer.timing == Timing::Usual { UDP_RETRY } else { SITE_UDP_RETRY }, None);
+        let mut backoff = if dialer.timing == Timing::Usual { UDP_RETRY } else { SITE_UDP_RETRY };
+        let mut fault = None;
         loop {
             sleep(jitter(backoff.next_delay())).await;
             if let Ok(Ok(link)) = timeout(UDP_ATTEMPT, dialer.over_udp()).await {

@@ -63,13 +63,15 @@ enum Finding {
 impl Reporter {
     pub(crate) async fn run(self, stop: Stop) {
         let sessions = super::sessions::report(&self.containers, &self.client, &self.node);
-        let (mut earlier, mut raised) = (Vec::new(), None);
+        let mut earlier = Vec::new();
+        let mut raised = None;
         let scans = async {
             loop {
                 tokio::time::sleep(SCAN_EVERY).await;
                 let containers = self.containers.clone();
                 let Ok(Some(homes)) = spawn_blocking(move || scan(&containers)).await else { continue };
-                let (found, mut messages) = (plan(&homes), Vec::new());
+                let found = plan(&homes);
+                let mut messages = Vec::new();
                 for entry @ (dir, finding) in &found {
                     match finding {
                         // This reports nothing, so it need not wait.
@@ -143,7 +145,8 @@ fn plan(homes: &[Home]) -> Vec<(PathBuf, Finding)> {
             continue;
         }
         let id = saved.client_id.as_deref().unwrap_or_default();
-        let (earlier, current) = (noted.as_deref().unwrap_or(id), if *pods == 0 { "" } else { id });
+        let earlier = noted.as_deref().unwrap_or(id);
+        let current = if *pods == 0 { "" } else { id };
         if earlier != current || (noted.is_none() && !current.is_empty()) {
             let left = Some(earlier).filter(|id| !id.is_empty() && !is_used(id) && ended.as_deref() != Some(*id));
             found.push((dir.clone(), Finding::Session { left: left.map(str::to_owned), current: current.to_owned() }));
@@ -210,7 +213,8 @@ fn count_users(containers: &Containers, users: &mut BTreeMap<PathBuf, usize>) ->
 
 /// A failure only repeats an event.
 async fn note(dir: &Path, client_id: &str) {
-    let (file, text) = (dir.join(IN_USE_FILE), client_id.to_owned());
+    let file = dir.join(IN_USE_FILE);
+    let text = client_id.to_owned();
     if let Ok(Err(error)) = spawn_blocking(move || dhow_files::write(&file, text.as_bytes(), Access::Private)).await {
         tracing::debug!(%error, path = %dir.display(), "noting an MQTT session failed");
     }
@@ -233,7 +237,9 @@ mod tests {
             left: left.map(str::to_owned),
             current: current.to_owned(),
         };
-        let (a, b, reported) = (Some("a"), Some("b"), Some(""));
+        let a = Some("a");
+        let b = Some("b");
+        let reported = Some("");
         for (case, homes, expected) in [
             ("new", vec![(1, 2, a, None)], vec![session(None, "a")]),
             ("running", vec![(1, 2, a, a)], vec![]),

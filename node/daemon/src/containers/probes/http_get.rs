@@ -60,7 +60,8 @@ pub(crate) async fn get(
     let failed = |url: &Url, why: &str| format!("Get \"{}\": {why}", shown(url));
     let late = failed(&url, "context deadline exceeded (Client.Timeout exceeded while awaiting headers)");
     let exchanges = async {
-        let (first, mut keeps_host) = (url.clone(), true);
+        let first = url.clone();
+        let mut keeps_host = true;
         for redirects in 0..=REDIRECTS_MAX {
             let step = Step { action, url: &url, keeps_host };
             let answer = once(network, step, timeout).await.map_err(|why| failed(&url, &why))?;
@@ -152,10 +153,8 @@ fn request(action: &HTTPGetAction, url: &Url, keeps_host: bool) -> Result<http::
     let mut request = http::Request::get(path_and_query(url));
     let given: Vec<_> = action.http_headers.iter().flatten().collect();
     for header in &given {
-        let (is_host, no_accept) = (
-            header.name.eq_ignore_ascii_case("host"),
-            header.name.eq_ignore_ascii_case("accept") && header.value.is_empty(),
-        );
+        let is_host = header.name.eq_ignore_ascii_case("host");
+        let no_accept = header.name.eq_ignore_ascii_case("accept") && header.value.is_empty();
         if (keeps_host || !is_host) && !no_accept {
             request = request.header(header.name.as_str(), header.value.as_str());
         }

@@ -41,7 +41,8 @@ mod tests {
 
     #[test]
     fn a_pod_that_writes_too_fast_waits_and_no_other_does() {
-        let (begin, mut paces) = (Instant::now(), WriteLimits::default());
+        let begin = Instant::now();
+        let mut paces = WriteLimits::default();
         for (at_ms, pod, keys, bytes, wait_ms) in [
             (0, "a", 999, 0, 0),
             (0, "a", 1, TOKEN_BYTES - 1, 0),

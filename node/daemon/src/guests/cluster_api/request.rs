@@ -57,7 +57,8 @@ impl Request {
 
 /// The path of a list, and of a watch with further parameters.
 pub(super) fn list_path(kind: &ApiKind, ApiSelection { namespace, labels, fields }: &ApiSelection) -> String {
-    let (labels, fields) = (escape(labels), escape(fields));
+    let labels = escape(labels);
+    let fields = escape(fields);
     format!("{}?labelSelector={labels}&fieldSelector={fields}", path(kind, namespace.as_deref(), None))
 }
 
@@ -120,7 +121,8 @@ mod tests {
         let object = || r#"{"metadata": {"name": "a", "namespace": "n", "labels": {}}, "spec": [1]}"#.to_owned();
         let all = ApiSelection::default();
         let some = ApiSelection { namespace: Some(text("n")), labels: text("a in (b,c)"), fields: text("x=y&z") };
-        let (part, manager) = (ApiPart::Status, text("m/1"));
+        let part = ApiPart::Status;
+        let manager = text("m/1");
         for (group, call, expected) in [
             ("", ApiCall::Get { namespace: None, name: text("a/b") }, "GET /api/v1/sites/a%2Fb"),
             ("x.y", ApiCall::List(all), "GET /apis/x.y/v1/sites?labelSelector=&fieldSelector="),

@@ -104,7 +104,8 @@ impl Backlog {
 
     /// Reads the records of the next request.
     pub(super) fn take(&mut self) -> Vec<Chunk> {
-        let (mut batch, mut size) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut size = 0;
         while size < BATCH_BYTES
             && let Some(name) = self.turns.pop()
         {
@@ -147,7 +148,8 @@ impl Backlog {
             self.logs.entry(name.to_owned()).or_insert_with(|| discover(name, &|_| None));
             self.apply(name, |log, places, loss| log.scan(places, Scan::Ended, loss).map(|()| log.is_released = true));
         }
-        let (buffer, retained) = (self.layout.log_export(), self.layout.retained_logs());
+        let buffer = self.layout.log_export();
+        let retained = self.layout.retained_logs();
         let name = |file: &LogFile| rotated_name(file.log_name(), file.rotation);
         let retained_bytes = |file: &LogFile| fs::metadata(retained.join(name(file))).map_or(0, |found| found.len());
         let unsent = files.iter().filter_map(|file| {
@@ -207,8 +209,10 @@ impl Backlog {
         name: &str,
         operation: impl FnOnce(&mut Log, &Places<'_>, &mut Loss) -> io::Result<T>,
     ) -> Option<T> {
-        let (log, mut loss) = (self.logs.get_mut(name)?, Loss::default());
-        let (places, before) = (Places::new(&self.layout, name, &log.source.uid), log.pending_bytes());
+        let log = self.logs.get_mut(name)?;
+        let mut loss = Loss::default();
+        let places = Places::new(&self.layout, name, &log.source.uid);
+        let before = log.pending_bytes();
         let result = operation(log, &places, &mut loss);
         let Counters { rotated, removed, gaps, pending_bytes, .. } = &*self.counters;
         let dropped = if log.is_released { removed } else { rotated };

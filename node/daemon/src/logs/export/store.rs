@@ -36,7 +36,8 @@ pub(super) struct Store {
 impl Store {
     /// Opens the store, and returns the saved logs by name. Returns none if the node has never saved positions.
     pub(super) fn open(dir: &Path, duties: Duties) -> (Self, Option<BTreeMap<String, Log>>) {
-        let (journal, exists) = (Journal::open(&dir.join("positions")), dir.exists());
+        let journal = Journal::open(&dir.join("positions"));
+        let exists = dir.exists();
         let is_usable = journal.get(VERSION_KEY).as_deref() == Some(VERSION);
         if exists && !is_usable {
             tracing::warn!(dir = %dir.display(), "the export's positions are unreadable; sending all logs again");

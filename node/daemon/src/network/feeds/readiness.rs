@@ -51,8 +51,10 @@ impl Readiness {
 
 /// Returns a slice as the tables should have it. Other objects are unchanged.
 pub(super) fn corrected<'a>(feeder: &Feeder, slice: &'a Tree) -> Cow<'a, Tree> {
-    let (this, namespace) = (feeder.node.as_str(), meta::namespace(slice));
-    let (own, reports) = (feeder.last_known.ready.borrow(), feeder.readiness.reports.borrow());
+    let this = feeder.node.as_str();
+    let namespace = meta::namespace(slice);
+    let own = feeder.last_known.ready.borrow();
+    let reports = feeder.readiness.reports.borrow();
     let view_of = |node: &str| if node == this { Some(&*own) } else { reports.get(node).map(|(_, view)| view) };
     let publishes_all = || {
         let name = meta::label(slice, SERVICE_NAME).unwrap_or_default();
@@ -73,7 +75,8 @@ pub(super) fn corrected<'a>(feeder: &Feeder, slice: &'a Tree) -> Cow<'a, Tree> {
 
 /// Never returns.
 pub(super) async fn follow(feeder: &Feeder) {
-    let (reports, own) = (feeder.readiness.reports.clone(), feeder.last_known.ready.subscribe());
+    let reports = feeder.readiness.reports.clone();
+    let own = feeder.last_known.ready.subscribe();
     feeder.readiness.fabric.accept_readiness(move |node, report| {
         record(&reports, &node, report);
         encode(&own.borrow())
@@ -83,8 +86,11 @@ pub(super) async fn follow(feeder: &Feeder) {
 
 /// Applies saved slices again whenever a view changes.
 async fn correct_tables(feeder: &Feeder) {
-    let (saved, Readiness { fabric, reports, disputed, is_correcting }) = (&feeder.last_known, &feeder.readiness);
-    let (mut own, mut peers, mut contact) = (saved.ready.subscribe(), reports.subscribe(), saved.contact());
+    let saved = &feeder.last_known;
+    let Readiness { fabric, reports, disputed, is_correcting } = &feeder.readiness;
+    let mut own = saved.ready.subscribe();
+    let mut peers = reports.subscribe();
+    let mut contact = saved.contact();
     loop {
         let has_reports = !reports.borrow().is_empty();
         let is_changed = tokio::select! {
@@ -115,8 +121,11 @@ async fn correct_tables(feeder: &Feeder) {
 
 /// Exchanges reports with the Site's other nodes.
 async fn report(feeder: &Feeder) {
-    let (saved, Readiness { fabric, reports, is_correcting, .. }) = (&feeder.last_known, &feeder.readiness);
-    let (mut own, mut paths, mut contact) = (saved.ready.subscribe(), fabric.paths(), saved.contact());
+    let saved = &feeder.last_known;
+    let Readiness { fabric, reports, is_correcting, .. } = &feeder.readiness;
+    let mut own = saved.ready.subscribe();
+    let mut paths = fabric.paths();
+    let mut contact = saved.contact();
     let mut is_due = true;
     loop {
         let mut peers = fabric.site_peers().names();
@@ -178,7 +187,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_report_ends_when_its_sender_leaves_the_site_or_stays_away() {
-        let (reports, nodes) = (Reports::default(), ["away", "linked", "moved"].map(NodeName::new));
+        let reports = Reports::default();
+        let nodes = ["away", "linked", "moved"].map(NodeName::new);
         for node in &nodes {
             record(&reports, node, b"{}");
         }

@@ -25,7 +25,8 @@ const RELEASE_EVERY: Duration = Duration::from_secs(5);
 
 /// Waits until the node has a site, and opens its feed.
 pub(super) async fn joined(feeder: &Feeder) -> Frames {
-    let (mut profile, mut backoff) = (feeder.site.profile(), REFUSED_RETRY);
+    let mut profile = feeder.site.profile();
+    let mut backoff = REFUSED_RETRY;
     loop {
         // `feeder` holds the sender.
         let _has_site = profile.wait_for(Option::is_some).await.is_ok();
@@ -41,7 +42,9 @@ pub(super) async fn joined(feeder: &Feeder) -> Frames {
 
 /// Opens or resumes the feed, however long that takes. Returns `None` if the control node has none for this node.
 pub(super) async fn open(feeder: &Feeder, mirror: &Mirror) -> Option<Frames> {
-    let (mut backoff, mut is_exact, mut has_failed) = (RETRY, false, false);
+    let mut backoff = RETRY;
+    let mut is_exact = false;
+    let mut has_failed = false;
     let volumes = volumes(feeder).await;
     loop {
         let response = feeder.client.frames(PATH, mirror.request(is_exact, &volumes)).await;
@@ -99,7 +102,9 @@ pub(super) async fn follow(feeder: &Feeder, tables: &[Table], mut frames: Frames
     tracing::info!("following the feed of this node's site");
     // Nothing watches the policies any more, so no Pod may arrive before the first frame.
     feeder.feed.pause();
-    let (mut mirror, mut applied, mut backoff) = (Mirror::default(), Applied::default(), RETRY);
+    let mut mirror = Mirror::default();
+    let mut applied = Applied::default();
+    let mut backoff = RETRY;
     let mut kept = feeder.last_known.kept();
     loop {
         let opened = Instant::now();

@@ -23,7 +23,8 @@ struct Refusal {
 
 impl Interceptor for Refusal {
     fn handler(&self, caller: &PodNet, service: &ServiceId, port: &ServicePort) -> Option<Handler> {
-        let (namespace, app_protocol) = (&*caller.identity().namespace, port.app_protocol.as_deref());
+        let namespace = &*caller.identity().namespace;
+        let app_protocol = port.app_protocol.as_deref();
         let call = MeshCall { namespace, service, port: port.port, port_name: &port.name, app_protocol };
         if self.table.mesh_scopes(&call).is_empty() {
             return None;
@@ -62,7 +63,8 @@ mod tests {
         let _listener = pod.listen("0.0.0.0:80".parse().unwrap(), 8).unwrap();
         for (name, ip) in [("routed", "10.43.0.2"), ("plain", "10.43.0.3")] {
             let meta = json!({"name": name, "namespace": "a", "labels": {"kubernetes.io/service-name": name}});
-            let (ports, endpoints) = (json!([{"name": "http", "port": 80}]), json!([{"addresses": ["10.64.0.2"]}]));
+            let ports = json!([{"name": "http", "port": 80}]);
+            let endpoints = json!([{"addresses": ["10.64.0.2"]}]);
             switch
                 .apply(Update::service(&json!({"metadata": meta, "spec": {"clusterIP": ip, "ports": ports}})).unwrap());
             switch.apply(Update::slice(&json!({"metadata": meta, "ports": ports, "endpoints": endpoints})).unwrap());

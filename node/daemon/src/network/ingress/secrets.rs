@@ -114,7 +114,8 @@ impl Secrets {
             }
             let watched = self.known.iter().filter(|(_, known)| known.is_watched).map(|(source, _)| &source.name);
             let is_watched = has_room(watched, &name.name);
-            let (client, tell) = (self.client.clone(), self.tell.clone());
+            let client = self.client.clone();
+            let tell = self.tell.clone();
             let task = match is_watched {
                 true => self.watches.spawn(boxed(watch(client, name.clone(), tell))),
                 false => self.watches.spawn(boxed(look(client, name.clone(), tell))),
@@ -130,7 +131,8 @@ impl Secrets {
             };
             self.known.insert(name.clone(), known);
         }
-        let (last_known, keys) = (&self.last_known, BTreeSet::from_iter(wanted.keys().map(saved_as)));
+        let last_known = &self.last_known;
+        let keys = BTreeSet::from_iter(wanted.keys().map(saved_as));
         for prefix in [ROUTE_SECRETS, ROUTE_CONFIG_MAPS] {
             last_known.retain(prefix, |key| keys.contains(key));
         }
@@ -147,7 +149,8 @@ impl Secrets {
         for fault in faults {
             tracing::warn!(object = %fault.owner.name, fault.message, "cannot use a Secret of an Ingress");
             let path = resource_path("", "v1", "events", Some(&fault.owner.name.namespace), None);
-            let (client, event) = (self.client.clone(), fault.event(now(), self.node.as_str()));
+            let client = self.client.clone();
+            let event = fault.event(now(), self.node.as_str());
             self.watches.spawn(boxed(async move {
                 match client.create(&path, &event).await {
                     Err(error) if !error.is(409) => {
@@ -275,7 +278,8 @@ impl Fault {
 }
 
 async fn watch(client: Client, source: Source, tell: mpsc::Sender<(Source, Option<Tree>)>) {
-    let (name, plural) = (&source.name, source.kind.plural());
+    let name = &source.name;
+    let plural = source.kind.plural();
     // Nodes may not read a Secret of the wrong type or keys. It counts as empty, so that its owner gets an event.
     let one = resource_path("", "v1", plural, Some(&name.namespace), Some(&name.name));
     while client.get(&one).await.is_err_and(|error| error.is(403)) {
@@ -296,7 +300,8 @@ async fn watch(client: Client, source: Source, tell: mpsc::Sender<(Source, Optio
 }
 
 async fn look(client: Client, source: Source, tell: mpsc::Sender<(Source, Option<Tree>)>) {
-    let (name, plural) = (&source.name, source.kind.plural());
+    let name = &source.name;
+    let plural = source.kind.plural();
     let path = resource_path("", "v1", plural, Some(&name.namespace), Some(&name.name));
     loop {
         let found = match client.get(&path).await {

@@ -74,8 +74,8 @@ pub(super) async fn publish(storage: &Arc<Storage>) {
         tokio::time::sleep(SETTLE).await;
         let mut is_settled = true;
         if let Some((before, now)) = before.zip(scan(storage).await) {
-            let (copies, layout): (Vec<_>, _) =
-                (now.intersection(&before).take(LISTED_MAX).cloned().collect(), storage.layout.clone());
+            let copies: Vec<_> = now.intersection(&before).take(LISTED_MAX).cloned().collect();
+            let layout: _ = storage.layout.clone();
             let mut known = std::mem::take(&mut measured);
             let measure = move || {
                 copies
@@ -108,7 +108,8 @@ async fn annotate(storage: &Storage, copies: &[&SetAside]) -> Result<(), ClientE
 }
 
 async fn scan(storage: &Arc<Storage>) -> Option<BTreeSet<SetAside>> {
-    let (layout, used) = (storage.layout.clone(), storage.replication.used.borrow().clone()?);
+    let layout = storage.layout.clone();
+    let used = storage.replication.used.borrow().clone()?;
     dhow_tasks::spawn_blocking(move || list(&layout, &used)).await.ok()
 }
 
@@ -138,7 +139,8 @@ fn measure(layout: &Layout, copy: SetAside) -> SetAside {
         Some(_) => vec![layout.set_aside_copies()],
         None => vec![layout.local_volumes(), layout.volume_copies()],
     };
-    let (mut bytes, mut modified) = (0, None);
+    let mut bytes = 0;
+    let mut modified = None;
     for dir in places.iter().map(|place| place.join(&copy.name)) {
         for meta in dhow_files::walk(&dir).flatten() {
             bytes += meta.blocks() * 512;

@@ -223,7 +223,9 @@ impl Disk {
 
     /// Appends frames. If `flush`, makes them durable and returns the last change, once the copy has caught up.
     pub(super) fn append(&mut self, frames: &[Frame], flush: bool) -> Result<Option<Seq>, CopyError> {
-        let (Space { claimed, spare }, ceiling, is_level) = ((self.space)(), self.ceiling, self.is_level);
+        let Space { claimed, spare } = (self.space)();
+        let ceiling = self.ceiling;
+        let is_level = self.is_level;
         let durable = self.with_replica(|replica| {
             // During a catch-up, the limit applies to the new state, whose size `bytes` does not tell.
             let allowed = if is_level { ceiling.min(replica.bytes().saturating_add(spare)) } else { ceiling };
@@ -392,7 +394,8 @@ mod tests {
         let path = primary.path().join("file");
         fs::write(&path, vec![1; data]).unwrap();
         fs::File::options().write(true).open(&path).unwrap().set_len(len).unwrap();
-        let (manifest, mut frames) = (disk.follow(Content::Whole)?, Vec::new());
+        let manifest = disk.follow(Content::Whole)?;
+        let mut frames = Vec::new();
         let send = |frame| {
             frames.push(frame);
             Ok(())
@@ -405,8 +408,10 @@ mod tests {
     #[test]
     fn a_copy_outgrows_its_claim_only_into_spare_space() {
         const MIB: u64 = 1 << 20;
-        let (root, spare) = (tempfile::tempdir().unwrap(), Arc::new(AtomicU64::new(0)));
-        let (paths, free) = (Paths::new(&Layout::new(root.path()), "pvc-1").unwrap(), spare.clone());
+        let root = tempfile::tempdir().unwrap();
+        let spare = Arc::new(AtomicU64::new(0));
+        let paths = Paths::new(&Layout::new(root.path()), "pvc-1").unwrap();
+        let free = spare.clone();
         let mut disk = Disk::new(paths, move || Space { claimed: 2 * MIB, spare: free.load(Relaxed) });
         for (spare_mib, len_mib, data_mib, fits) in [
             (0, 2, 2, true),
@@ -522,7 +527,8 @@ mod tests {
     #[test]
     fn data_keeps_its_position_in_both_forms_and_is_set_aside_as_plain_files() {
         let root = tempfile::tempdir().unwrap();
-        let (mut disk, point) = (disk(root.path()), Point { run: u64::MAX, seq: 7 });
+        let mut disk = disk(root.path());
+        let point = Point { run: u64::MAX, seq: 7 };
         let Paths { plain, state, .. } = disk.paths.clone();
         fs::create_dir_all(state.parent().unwrap()).unwrap();
         for name in ["pvc-1.5", "pvc-1.6"] {
@@ -541,8 +547,10 @@ mod tests {
 
     #[test]
     fn data_is_replaced_only_by_a_complete_copy() {
-        let (root, lender) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-        let (mut disk, point) = (disk(root.path()), Point { run: u64::MAX, seq: 7 });
+        let root = tempfile::tempdir().unwrap();
+        let lender = tempfile::tempdir().unwrap();
+        let mut disk = disk(root.path());
+        let point = Point { run: u64::MAX, seq: 7 };
         let Paths { plain, state, aside, .. } = disk.paths.clone();
         fs::create_dir_all(state.parent().unwrap()).unwrap();
         fs::create_dir(&plain).unwrap();
@@ -552,12 +560,14 @@ mod tests {
         fs::write(lender.path().join("file"), "lent").unwrap();
         for (is_complete, expected) in [(false, "own"), (true, "lent")] {
             disk.follow(Content::Suspect).unwrap();
-            let (manifest, mut frames) = (disk.follow_beside(Content::Suspect).unwrap(), Vec::new());
+            let manifest = disk.follow_beside(Content::Suspect).unwrap();
+            let mut frames = Vec::new();
             let send = |frame| {
                 frames.push(frame);
                 Ok(())
             };
-            let (at, limits) = (Position::default(), Limits::new(u64::MAX));
+            let at = Position::default();
+            let limits = Limits::new(u64::MAX);
             dhow_volume::catch_up(lender.path(), &manifest, at, limits, || Ok(Vec::new()), send).unwrap();
             disk.append(&frames[..frames.len() - usize::from(!is_complete)], true).unwrap();
             assert_eq!(disk.position().unwrap() == Some(point), !is_complete);

@@ -79,10 +79,12 @@ impl Context {
         // Bounds the work of a catch-up. Each copy has a tighter limit of its own.
         let limits =
             Limits::new(u64::try_from(storage.allocatable_storage).ok().filter(|bytes| *bytes > 0).unwrap_or(u64::MAX));
-        let (node, own) = (storage.clone(), paths.clone());
+        let node = storage.clone();
+        let own = paths.clone();
         let disk = Mutex::new(Disk::new(paths.clone(), move || space(&node, &own)));
         let disk = Arc::new(SharedDisk { disk, writer: Mutex::default(), busy: Stopwatch::default() });
-        let (status, gate) = (storage.replication.add(&settings.volume, &handle, &disk), storage.gates.get(&handle));
+        let status = storage.replication.add(&settings.volume, &handle, &disk);
+        let gate = storage.gates.get(&handle);
         let boot = host::boot_id();
         let (facts, saving) = Default::default();
         Self { storage, fabric, handle, limits, status, settings, paths, disk, gate, boot, facts, saving }
@@ -125,7 +127,8 @@ pub(super) async fn run(
     stop: Stop,
 ) {
     let context = Arc::new(context);
-    let (watched, mut trust) = (views.clone(), Content::Whole);
+    let watched = views.clone();
+    let mut trust = Content::Whole;
     let mut monitor =
         boxed(async { tokio::join!(reports::run(&context, &watched), watchdog::run(&context, &watched)) });
     context.set_access(Err("the volume is starting on this node".to_owned()));
@@ -261,7 +264,8 @@ enum Event {
 impl Driver {
     /// `trust` is the best that the data can be, given how the previous life has ended.
     async fn start(context: Arc<Context>, trust: Content) -> Result<Self, CopyError> {
-        let (path, boot) = (context.paths.state.clone(), context.boot.clone());
+        let path = context.paths.state.clone();
+        let boot = context.boot.clone();
         let examine = move |disk: &mut Disk| {
             let (file, state) = StateFile::open(&path)?;
             Ok((disk.examine(state.as_ref(), &boot)?, file, state))
@@ -318,7 +322,8 @@ impl Driver {
         streams: &mut mpsc::Receiver<VolumeStream>,
         stop: &Stop,
     ) -> Result<(), CopyError> {
-        let (mut gate, mut ticks) = (self.context.gate.subscribe(), tokio::time::interval(TICK));
+        let mut gate = self.context.gate.subscribe();
+        let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         // The newest record first, so that a primary that was replaced does not start to lead.
         let mut event = event_of(&views.borrow_and_update());
@@ -359,7 +364,8 @@ impl Driver {
             }
             Event::Stream(_) if self.rests_until.is_some_and(|until| Instant::now() < until) => None,
             Event::Stream(VolumeStream { peer, epoch, stream, .. }) => {
-                let (stream, from) = (self.number(stream), peer);
+                let stream = self.number(stream);
+                let from = peer;
                 Some(match epoch & lending::ASKING {
                     0 => In::Hello { stream, from, epoch },
                     _ => In::Asked { stream, from, epoch: epoch - lending::ASKING },
@@ -450,7 +456,8 @@ impl Driver {
 
     /// Shows the member's state to the volume, to Pods that wait and to metrics.
     fn publish(&self) {
-        let (Context { storage, status, .. }, record) = (&*self.context, self.member.record());
+        let Context { storage, status, .. } = &*self.context;
+        let record = self.member.record();
         status.is_primary.store(self.leading.is_some(), Relaxed);
         status.is_in_sync.store(record.is_some_and(|record| record.in_sync.contains(&storage.node)), Relaxed);
         status.epoch.store(record.map_or(0, |record| record.epoch), Relaxed);
@@ -475,7 +482,8 @@ impl Driver {
         if self.leading.is_some() && self.member.fault().is_none() {
             self.context.forget_fault_later();
         }
-        let (content, node) = (self.member.content(), &self.context.storage.node);
+        let content = self.member.content();
+        let node = &self.context.storage.node;
         let Some(record) = self.member.record().filter(|record| record.members.contains(node)) else { return Ok(()) };
         let status = &self.context.status;
         status.blocked.lock().retain(|copy, _| self.leading.is_some() && record.members.contains(copy));

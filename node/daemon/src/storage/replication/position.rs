@@ -36,7 +36,8 @@ pub(super) fn encode(point: Point, [directory, file]: [u64; 2]) -> Vec<u8> {
 
 /// Returns the position of the directory as it is now, which may have been replaced while the agent ran.
 pub(super) fn read(paths: &Paths) -> io::Result<Point> {
-    let ((point, [directory, file]), now) = (read_all(paths)?, created_ns(paths));
+    let (point, [directory, file]) = read_all(paths)?;
+    let now = created_ns(paths);
     let is_replaced = directory != now[0] && file == now[1];
     // A directory that was found emptied has the position that every lineage covers.
     let is_refilled = point == Point::default() && paths.plain.read_dir()?.next().is_some();
@@ -56,7 +57,8 @@ fn read_all(paths: &Paths) -> io::Result<(Point, [u64; 2])> {
 
 /// Checks the directory against its position. If the node has `lost_power`, the position may lack its own last changes.
 pub(super) fn origin(paths: &Paths, lost_power: bool) -> io::Result<Origin> {
-    let ((point, [directory, file]), now) = (read_all(paths)?, created_ns(paths));
+    let (point, [directory, file]) = read_all(paths)?;
+    let now = created_ns(paths);
     if directory == 0 || point == Point::FOREIGN {
         return Ok(Origin::Own);
     } else if directory != now[0] {

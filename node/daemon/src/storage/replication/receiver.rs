@@ -61,7 +61,8 @@ pub(super) enum Reply {
 impl Receiver {
     /// Runs the stream until it fails. Only `replies` acknowledges changes.
     pub(super) async fn run(self, stream: BiStream, replies: watch::Receiver<Reply>) -> Result<(), Failure> {
-        let ((mut reader, mut writer), (manifest, made)) = (tokio::io::split(stream), oneshot::channel());
+        let (mut reader, mut writer) = tokio::io::split(stream);
+        let (manifest, made) = oneshot::channel();
         let ended = tokio::select! {
             stored = self.store(&mut reader, manifest) => stored,
             answered = answer(&mut writer, made, replies) => Ok(answered?),
@@ -73,14 +74,18 @@ impl Receiver {
     }
 
     async fn store(&self, reader: &mut ReadHalf<BiStream>, manifest: oneshot::Sender<Vec<u8>>) -> Result<(), Failure> {
-        let (disk, id, content, is_beside) = (self.disk.clone(), self.id, self.content, self.is_beside);
+        let disk = self.disk.clone();
+        let id = self.id;
+        let content = self.content;
+        let is_beside = self.is_beside;
         let follow = move |disk: &mut Disk| if is_beside { disk.follow_beside(content) } else { disk.follow(content) };
         let (made, own) = blocking(move || disk.write(id, |disk| Ok((follow(disk)?, disk.position()?)))).await?;
         manifest.send(made).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
         let mut buffer = BytesMut::new();
         match reader.read_u32().await? {
             lineages::MARK => {
-                let (lineage, (consent, consented)) = (lineages::read(reader).await?, oneshot::channel());
+                let lineage = lineages::read(reader).await?;
+                let (consent, consented) = oneshot::channel();
                 self.offers
                     .send(Offer { stream: id, lineage, own, is_beside, consent })
                     .await
@@ -143,7 +148,8 @@ async fn send_last(writer: &mut WriteHalf<BiStream>, tag: u8) -> io::Result<()> 
 
 /// Takes the complete frames out of `buffer`, and tells whether an acknowledgement was asked for among them.
 fn take_frames(buffer: &mut BytesMut) -> Result<(Vec<Frame>, bool), CopyError> {
-    let (mut frames, mut flush) = (Vec::new(), false);
+    let mut frames = Vec::new();
+    let mut flush = false;
     while let Some(len) = buffer.first_chunk().map(|len| u32::from_be_bytes(*len) as usize) {
         if len > FRAME_BYTES_MAX {
             return Err(CopyError::Refused("a frame is too large"));
@@ -164,7 +170,8 @@ mod tests {
 
     #[test]
     fn frames_are_taken_when_complete_and_bad_ones_are_refused() {
-        let (frame, mut body) = (Frame::Commit { epoch: 1, seq: 2 }, Vec::new());
+        let frame = Frame::Commit { epoch: 1, seq: 2 };
+        let mut body = Vec::new();
         frame.encode(&mut body);
         let wire = [&(body.len() as u32).to_be_bytes()[..], &body, &[0; 4]].concat();
         for cut in 0..wire.len() {

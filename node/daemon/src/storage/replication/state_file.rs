@@ -128,7 +128,8 @@ mod tests {
         record.stored_epochs = record.members.iter().map(|node| (node.clone(), u64::MAX)).collect();
         (record.generation, record.epoch) = (u64::MAX, u64::MAX);
         let longest = |first: u64| {
-            let (mut lineage, mut point) = (Lineage::default(), Point { run: 0, seq: u64::MAX });
+            let mut lineage = Lineage::default();
+            let mut point = Point { run: 0, seq: u64::MAX };
             (first..first + 99).for_each(|id| point.run = lineage.begin(point, &record, false, u64::MAX - 2 * id));
             (lineage, point)
         };

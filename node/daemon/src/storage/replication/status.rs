@@ -126,7 +126,8 @@ impl Statuses {
         let mut disks = self.disks.lock();
         disks.retain(|_, disk| disk.strong_count() > 0);
         disks.insert(handle.to_owned(), Arc::downgrade(disk));
-        let (mut all, status) = (self.by_name.lock(), Arc::default());
+        let mut all = self.by_name.lock();
+        let status = Arc::default();
         all.retain(|_, status| status.strong_count() > 0);
         all.insert(volume.to_owned(), Arc::downgrade(&status));
         status

@@ -127,7 +127,8 @@ impl Directories {
     ) -> Result<Outcome, String> {
         let place = Place::Volume(handle.to_owned());
         let replace = || {
-            let (to, _reserved) = (self.path(&place)?, self.reserve(&place)?);
+            let to = self.path(&place)?;
+            let _reserved = self.reserve(&place)?;
             let require_unused = || if is_used(&to) { Err(Fault::InUse(place.clone())) } else { Ok(()) };
             require_unused()?;
             self.build(&place, &to, |new| {
@@ -157,7 +158,8 @@ impl Directories {
 
     /// Has `fill` create a directory, and moves that to its place unless there is one.
     fn create(&self, place: &Place, fill: impl FnOnce(&Path) -> Result<Manifest, Fault>) -> Result<Outcome, Fault> {
-        let (to, _reserved) = (self.path(place)?, self.reserve(place)?);
+        let to = self.path(place)?;
+        let _reserved = self.reserve(place)?;
         if self.check(place)? == Outcome::Present {
             return Ok(Outcome::Present);
         }
@@ -257,7 +259,8 @@ impl Directories {
             io::ErrorKind::NotFound => Fault::Missing(place.clone()),
             _ => error.into(),
         })?;
-        let (number, result) = (opened.metadata()?.ino(), read(dir));
+        let number = opened.metadata()?.ino();
+        let result = read(dir);
         if !fs::metadata(dir).is_ok_and(|now| now.ino() == number) {
             return Err(Fault::Moved(place.clone()));
         }
@@ -265,7 +268,8 @@ impl Directories {
     }
 
     fn remove(&self, place: &Place) -> Result<Outcome, Fault> {
-        let (dir, _reserved) = (self.path(place)?, self.reserve(place)?);
+        let dir = self.path(place)?;
+        let _reserved = self.reserve(place)?;
         if dir.try_exists()? {
             let scratch = self.scratch(&self.transfers_for(place))?;
             fs::rename(&dir, scratch.data())?;

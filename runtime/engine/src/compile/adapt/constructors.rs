@@ -22,8 +22,12 @@ struct Call {
 /// The instructions in the allocator that call the constructors and destructors. The constructors are a function without
 /// parameters and results that both the allocator and a handler call first.
 fn wrapper_calls(module: &[u8]) -> Result<Vec<Range<usize>>, BinaryReaderError> {
-    let (mut void_types, mut function_types, mut exports) = (Vec::new(), Vec::new(), Vec::new());
-    let (mut next_body, mut allocator, mut handlers) = (0, Vec::new(), Vec::new());
+    let mut void_types = Vec::new();
+    let mut function_types = Vec::new();
+    let mut exports = Vec::new();
+    let mut next_body = 0;
+    let mut allocator = Vec::new();
+    let mut handlers = Vec::new();
     for payload in Parser::new(0).parse_all(module) {
         match payload? {
             Payload::TypeSection(section) => {
@@ -75,7 +79,8 @@ pub(super) fn unwrap_allocator(module: &[u8]) -> Result<Vec<u8>, BinaryReaderErr
 }
 
 fn calls(body: &FunctionBody<'_>) -> Result<Vec<Call>, BinaryReaderError> {
-    let (mut reader, mut calls) = (body.get_operators_reader()?, Vec::new());
+    let mut reader = body.get_operators_reader()?;
+    let mut calls = Vec::new();
     let start = reader.original_position();
     while !reader.eof() {
         if let (Operator::Call { function_index }, offset) = reader.read_with_offset()? {

@@ -19,7 +19,9 @@ const WIT: &str = include_str!("spin.wit");
 /// The module with current names, or `None` if it is not one of Spin's first SDKs.
 pub(super) fn modernize(module: &[u8]) -> Result<Option<Vec<u8>>, LoadError> {
     let module = &unwrap_allocator(module).map_err(failed)?;
-    let (mut renamed, mut worlds, mut imports_spin) = (Module::new(), Vec::new(), false);
+    let mut renamed = Module::new();
+    let mut worlds = Vec::new();
+    let mut imports_spin = false;
     for payload in Parser::new(0).parse_all(module) {
         match payload.map_err(failed)? {
             Payload::CustomSection(section) if section.name().starts_with(METADATA) => return Ok(None),

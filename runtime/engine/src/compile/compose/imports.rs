@@ -60,8 +60,9 @@ pub(super) struct Imports<'a> {
 
 impl<'a> Imports<'a> {
     pub(super) fn new(components: &'a [Component<'a>]) -> Self {
-        let (mut expected, mut resources, mut resource_ids) =
-            (BTreeMap::<_, Vec<_>>::new(), Vec::<Resource<'a>>::new(), HashMap::new());
+        let mut expected = BTreeMap::<_, Vec<_>>::new();
+        let mut resources = Vec::<Resource<'a>>::new();
+        let mut resource_ids = HashMap::new();
         for component in components {
             for (import, ty) in &component.imports {
                 let ComponentEntityType::Instance(id) = ty else { continue };
@@ -279,7 +280,8 @@ impl<'a> Interface<'a, '_> {
                 self.ty.ty().defined_type().fixed_length_list(element, *length);
             }
             Type::Map { key, value, .. } => {
-                let (key, value) = (self.value(types, *key)?, self.value(types, *value)?);
+                let key = self.value(types, *key)?;
+                let value = self.value(types, *value)?;
                 self.ty.ty().defined_type().map(key, value);
             }
             Type::Option { ty, .. } => {
@@ -287,7 +289,8 @@ impl<'a> Interface<'a, '_> {
                 self.ty.ty().defined_type().option(ty);
             }
             Type::Result { ok, err, .. } => {
-                let (ok, err) = (self.optional(types, *ok)?, self.optional(types, *err)?);
+                let ok = self.optional(types, *ok)?;
+                let err = self.optional(types, *err)?;
                 self.ty.ty().defined_type().result(ok, err);
             }
             Type::Future { ty, .. } => {

@@ -100,7 +100,9 @@ impl Loader {
         let to = unnamed.clone();
         let family = match self.cache.compiler() {
             Compiler::Remote(remote) => {
-                let (wasm, digest, namespace) = (source.wasm.clone(), source.digest.clone(), source.namespace.clone());
+                let wasm = source.wasm.clone();
+                let digest = source.digest.clone();
+                let namespace = source.namespace.clone();
                 let request = CodeRequest { wasm, digest, namespace, settings, to, compiling: Arc::default() };
                 family_of(remote.fetch(request).await)?
             }

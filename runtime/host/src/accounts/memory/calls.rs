@@ -48,14 +48,16 @@ impl MemoryMeter {
     }
 
     fn check(&mut self) -> wasmtime::Result<()> {
-        let (bytes, mut settled) = (self.owner.bytes(), self.host.settle(self.budget));
+        let bytes = self.owner.bytes();
+        let mut settled = self.host.settle(self.budget);
         self.was_large = bytes > SMALL_BYTES;
         if !self.was_large {
             return Ok(());
         }
         // The separate budget is for concurrent instances. Each one alone must still fit into the limit.
         if self.budget == Budget::Separate {
-            let (limit, wanted) = (self.limit(), bytes.min(self.host.uncharged()));
+            let limit = self.limit();
+            let wanted = bytes.min(self.host.uncharged());
             let wanted = wanted.saturating_sub(self.host.allowance(self.budget, 0));
             if self.held + wanted > limit {
                 settled = Err(OutOfMemory { limit, held: self.held, wanted });

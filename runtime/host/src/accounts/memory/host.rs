@@ -187,7 +187,8 @@ impl HostMemory {
 
     /// Tells the ledger how much work in the background may allocate.
     pub(super) fn update_limits(&self, budget: Budget) {
-        let (book, limit) = (self.book(budget), self.limit());
+        let book = self.book(budget);
+        let limit = self.limit();
         let linear = if budget == Budget::Shared && limit != UNLIMITED {
             self.account.held().saturating_sub(book.granted.load(Ordering::Relaxed))
         } else {

@@ -133,7 +133,9 @@ pub fn written_bytes(addresses: Range<usize>) -> Option<u64> {
         None => File::open("/proc/self/pagemap").map(|file| PAGEMAP.get_or_init(|| file)).ok()?,
     };
     let page_bytes = rustix::param::page_size();
-    let (mut entries, end, mut written) = ([[0; 8]; 512], addresses.end.div_ceil(page_bytes), 0);
+    let mut entries = [[0; 8]; 512];
+    let end = addresses.end.div_ceil(page_bytes);
+    let mut written = 0;
     for first in (addresses.start / page_bytes..end).step_by(entries.len()) {
         let count = entries.len().min(end - first);
         pagemap.read_exact_at(entries[..count].as_flattened_mut(), first as u64 * 8).ok()?;

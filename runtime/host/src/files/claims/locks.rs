@@ -96,7 +96,8 @@ impl Claimed {
             }
             io::Result::Ok(FileId(file.metadata()?.ino()))
         };
-        let (id, volume) = (spawn_blocking(apply).await?, &self.claim.volume);
+        let id = spawn_blocking(apply).await?;
+        let volume = &self.claim.volume;
         // Only writers wait for an earlier process's commits, so that a volume with too few copies stays readable.
         if (request == SHARE && volume.is_in_doubt(id)) || (request == RESERVE && !volume.is_confirmed(0)) {
             confirm(volume, id).await?;

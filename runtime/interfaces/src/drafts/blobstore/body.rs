@@ -58,7 +58,8 @@ impl Body {
     pub(super) fn append(&self, bytes: Bytes) -> bool {
         let mut spool = self.spool.lock();
         let Spool::Idle(spooled) = &mut *spool else { return false };
-        let (spooled, stores) = (spooled.take(), self.stores.clone());
+        let spooled = spooled.take();
+        let stores = self.stores.clone();
         *spool = Spool::Writing(spawn_file_work(move || append(spooled, &stores, &bytes)));
         true
     }

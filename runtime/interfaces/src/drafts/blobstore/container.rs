@@ -180,7 +180,8 @@ impl VolumeContainer {
 
     pub(super) fn info(&self, name: &str) -> Result<ObjectMetadata> {
         let file = self.existing_object(name)?;
-        let (created_at, size) = (modified_s(&file)?, file.metadata()?.len());
+        let created_at = modified_s(&file)?;
+        let size = file.metadata()?.len();
         Ok(ObjectMetadata { name: name.to_owned(), container: self.name.clone(), created_at, size })
     }
 }

@@ -134,7 +134,8 @@ impl S3Container {
         let values = keys.into_iter().filter(|key| !holds_name(key));
         let (digests, mut names): (Vec<_>, Vec<_>) = values.partition(|key| name_file(key).is_some());
         let read = |key: String| async move { self.read_name(&key).await.map(|content| (key, content)) };
-        let (mut contents, mut hashed_bytes) = (stream::iter(digests).map(read).buffered(REQUESTS_MAX), 0);
+        let mut contents = stream::iter(digests).map(read).buffered(REQUESTS_MAX);
+        let mut hashed_bytes = 0;
         while let Some((key, content)) = contents.try_next().await? {
             names.extend(content.map(|content| names::listed(&key, content, &mut hashed_bytes)).transpose()?);
         }
@@ -153,7 +154,8 @@ impl S3Container {
         let Some(mut download) = self.objects.download(&self.key(&name), range).await? else {
             return Err(self.no_such_object(name));
         };
-        let (len, stores) = (download.remaining(), self.stores.clone());
+        let len = download.remaining();
+        let stores = self.stores.clone();
         if len > OBJECT_BYTES_MAX {
             let why = format!("the range has {len} bytes; read at most {OBJECT_BYTES_MAX} at a time");
             return Err(io::Error::other(why).into());
@@ -228,7 +230,8 @@ impl S3Container {
 
     /// Reads the name of a hashed key, unless the object was deleted meanwhile.
     async fn read_name(&self, key: &str) -> Result<Option<Vec<u8>>> {
-        let (name_key, mut name) = (format!("{key}{NAME_SUFFIX}"), Vec::new());
+        let name_key = format!("{key}{NAME_SUFFIX}");
+        let mut name = Vec::new();
         let Some(mut download) = self.objects.download(&name_key, 0..NAME_BYTES_MAX as u64).await? else {
             return Ok(None);
         };

@@ -225,7 +225,8 @@ async fn upload(access: &Accessor<Guest>, this: Of, name: String, mut data: Stre
         Err(error) => return data.close_with(access).map(|()| (Err(error),)),
     };
     let stores = access.with(|mut store| Stores::of(store.data_mut()));
-    let (body, (ended, end)) = (Body::new(stores), oneshot::channel());
+    let body = Body::new(stores);
+    let (ended, end) = oneshot::channel();
     let upload = Upload { body: body.clone(), _ended: ended, _permit: permit };
     access.with(|store| data.pipe(store, upload))?;
     // The only signal is the sender being dropped.
@@ -290,7 +291,8 @@ impl StreamProducer<Guest> for Download {
         mut destination: Destination<'a, u8, Bytes>,
         finish: bool,
     ) -> Poll<wasmtime::Result<StreamResult>> {
-        let (part, sent) = (self.part.clone(), self.sent);
+        let part = self.part.clone();
+        let sent = self.sent;
         if sent == part.len {
             return Poll::Ready(Ok(StreamResult::Dropped));
         }

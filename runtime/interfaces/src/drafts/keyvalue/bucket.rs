@@ -101,7 +101,8 @@ impl Bucket {
             }
             #[cfg(feature = "services")]
             Self::Redis(bucket) => {
-                let (values, mut found) = (bucket.values(&keys).await?, Found::default());
+                let values = bucket.values(&keys).await?;
+                let mut found = Found::default();
                 keys.into_iter().zip(values).try_for_each(|(key, value)| found.add(key, value))?;
                 Ok(found.pairs)
             }
@@ -238,7 +239,8 @@ impl Bucket {
         value: Vec<u8>,
         holds: impl Fn(Option<&Entry>) -> bool + Send + Sync + 'static,
     ) -> Result<Result<(), Option<Entry>>, Error> {
-        let (bytes, value) = (value.len(), Bytes::from(value));
+        let bytes = value.len();
+        let value = Bytes::from(value);
         let next = move |current: Option<Entry>| {
             Ok(if holds(current.as_ref()) { (Some(value.clone()), Ok(())) } else { (None, Err(current)) })
         };
@@ -379,7 +381,8 @@ mod tests {
         }
 
         fn answer<T: Send + 'static>(&self, value: T) -> Answer<T> {
-            let (calls, mood) = (self.calls.clone(), self.mood);
+            let calls = self.calls.clone();
+            let mood = self.mood;
             Box::pin(async move {
                 let _call = calls.try_acquire().expect("a container has few calls at a time");
                 if mood == Mood::Away {
@@ -402,7 +405,8 @@ mod tests {
         }
 
         fn write(&self, bucket: &BucketId, key: &str, value: Bytes, seen: Option<String>) -> Answer<bool> {
-            let (mut entries, at) = (self.entries.lock(), (bucket.clone(), key.to_owned()));
+            let mut entries = self.entries.lock();
+            let at = (bucket.clone(), key.to_owned());
             let there = entries.get(&at).map(|entry| entry.version.clone());
             let is_first = there == seen && self.mood != Mood::Contended;
             if is_first {
@@ -412,7 +416,8 @@ mod tests {
         }
 
         fn change(&self, bucket: &BucketId, changes: &[Change]) -> Answer<bool> {
-            let (mut entries, is_first) = (self.entries.lock(), self.mood != Mood::Contended);
+            let mut entries = self.entries.lock();
+            let is_first = self.mood != Mood::Contended;
             for (key, value) in changes.iter().filter(|_| is_first) {
                 let at = (bucket.clone(), key.clone());
                 match value {
@@ -457,14 +462,17 @@ mod tests {
 
     #[tokio::test]
     async fn what_is_no_volume_is_the_namespaces_if_the_pod_shares_it() {
-        let (root, cluster) = (tempfile::tempdir().unwrap(), Cluster::new(Mood::Well, 5));
-        let (writer, other) = (cluster.open("a", &["x"]).await.remove(0), cluster.open("a", &["y"]).await.remove(0));
+        let root = tempfile::tempdir().unwrap();
+        let cluster = Cluster::new(Mood::Well, 5);
+        let writer = cluster.open("a", &["x"]).await.remove(0);
+        let other = cluster.open("a", &["y"]).await.remove(0);
         writer.set_many(vec![("b".into(), b"1".to_vec()), ("c".into(), Vec::new())]).await.unwrap();
         writer.set_many(vec![("a".into(), Vec::new()), ("b".into(), b"2".to_vec())]).await.unwrap();
         writer.delete_many(vec!["a".into(), "nothing".into()]).await.unwrap();
         let shared = Arc::new(Shared::new(cluster.clone(), "a".to_owned(), Uid::new("uid")));
         let on_volume = Bucket::open(stores(root.path(), false), Some(shared), "data".to_owned()).await.unwrap();
-        let (reader, foreign) = (cluster.open("a", &["x"]).await.remove(0), cluster.open("b", &["x"]).await.remove(0));
+        let reader = cluster.open("a", &["x"]).await.remove(0);
+        let foreign = cluster.open("b", &["x"]).await.remove(0);
         for (name, bucket, keys, value) in [
             ("another container's", &reader, vec!["b", "c"], Some(b"2".to_vec())),
             ("another bucket", &other, vec![], None),
@@ -490,7 +498,8 @@ mod tests {
         let mut shared = cluster.open("a", &["data"]).await;
         shared.extend(cluster.open("a", &["data"; 2 * CALLS_MAX]).await);
         for buckets in [on_volume, shared] {
-            let (bucket, count) = (buckets[0].clone(), buckets.len() * 10);
+            let bucket = buckets[0].clone();
+            let count = buckets.len() * 10;
             let mut tasks = JoinSet::new();
             for bucket in buckets {
                 tasks.spawn(async move {
@@ -505,7 +514,8 @@ mod tests {
             let below = -(count as i64) - 10;
             assert_eq!(bucket.increment("n".into(), move |old: i64| old.checked_add(below)).await, Ok(-10));
             assert!(bucket.increment("n".into(), |old: u64| old.checked_add(1)).await.is_err());
-            let (old, new) = (seen(Some(b"-10")), b"y".to_vec());
+            let old = seen(Some(b"-10"));
+            let new = b"y".to_vec();
             assert_eq!(bucket.swap("n".into(), None, new.clone()).await, Ok(Swapped::No(old)));
             assert_eq!(bucket.swap("n".into(), old, new.clone()).await, Ok(Swapped::Yes));
             assert_eq!(bucket.swap("m".into(), None, new).await, Ok(Swapped::Yes));

@@ -132,7 +132,8 @@ mod tests {
         for (limit, fits) in [(1 << 20, true), (1, false)] {
             let bounds = MemoryBounds { request: None, limit: Some(limit) };
             let account = Accounts::new(&Arc::default(), bounds, None, Default::default()).memory;
-            let (listing, memory) = (Listing::default(), MemoryMeter::new(account));
+            let listing = Listing::default();
+            let memory = MemoryMeter::new(account);
             for (prefix, cursor, expected, continues) in [
                 ("", Cursor::Skip(0), "a b1 >b1", false),
                 ("", after("b1"), "b2 b3 >b3", true),

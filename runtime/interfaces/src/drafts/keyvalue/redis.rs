@@ -74,7 +74,9 @@ impl RedisBucket {
 
     /// Returns all keys, sorted. The budget for replies bounds their size and the number of commands.
     pub(super) async fn keys(&self) -> Result<Vec<String>, Error> {
-        let (mut operation, mut keys, mut cursor) = (self.begin().await?, Vec::new(), 0_u64);
+        let mut operation = self.begin().await?;
+        let mut keys = Vec::new();
+        let mut cursor = 0_u64;
         loop {
             let mut scan = cmd("SCAN");
             scan.arg(cursor).arg("MATCH").arg(self.key("*")).arg("COUNT").arg(SCAN_COUNT).arg("TYPE").arg("string");
@@ -132,7 +134,9 @@ impl RedisBucket {
         key: &str,
         next: impl Fn(Option<Entry>) -> Result<Next<T>, Error>,
     ) -> Result<T, Error> {
-        let (key, deadline, mut backoff) = (self.key(key), Instant::now() + CONTENDED_MAX, WRITE_RETRY);
+        let key = self.key(key);
+        let deadline = Instant::now() + CONTENDED_MAX;
+        let mut backoff = WRITE_RETRY;
         loop {
             let mut operation = self.begin().await?;
             operation.call::<()>(cmd("WATCH").arg(&key)).await?;
@@ -177,7 +181,8 @@ impl RedisBucket {
 
     /// The address is from the Pod's configuration, so `allowed_outbound_hosts` need not cover it.
     async fn begin(&self) -> Result<Operation, Failure> {
-        let (budget, pool) = (Budget::of(&self.services), self.services.state.get_or_init(Pool::<Connection>::default));
+        let budget = Budget::of(&self.services);
+        let pool = self.services.state.get_or_init(Pool::<Connection>::default);
         let lease = pool.get(&self.address, Connection::open(&self.services.dialer, &self.address, &budget)).await?;
         Ok(Operation { lease, charge: budget.charge(0)? })
     }

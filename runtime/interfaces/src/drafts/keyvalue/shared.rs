@@ -32,7 +32,8 @@ pub(crate) struct Shared {
 impl Shared {
     /// Returns the client of the guest's container, if the cluster stores its buckets.
     pub(super) fn of(guest: &Guest) -> Option<Arc<Self>> {
-        let (cluster, pod) = (guest.services.buckets.as_ref()?, guest.net().identity());
+        let cluster = guest.services.buckets.as_ref()?;
+        let pod = guest.net().identity();
         let create = || Self::new(cluster.clone(), pod.namespace.clone(), pod.uid.clone());
         Some(guest.services.bucket_client.get_or_init(create))
     }

@@ -195,7 +195,8 @@ pub(super) fn link_unversioned(linker: &mut Linker<Guest>) -> wasmtime::Result<(
         Box::new(numbered(store, this, |bucket| async move { Ok(bucket.keys().await?) }))
     })?;
     l.func_wrap("close", |mut store: Store<'_>, (this,): (u32,)| {
-        let (table, this) = (store.data_mut().table(), Resource::<Numbered>::new_own(this));
+        let table = store.data_mut().table();
+        let this = Resource::<Numbered>::new_own(this);
         // `delete` removes an entry of any type before it checks the type.
         if table.get(&this).is_ok() {
             table.delete(this)?;

@@ -109,7 +109,8 @@ pub(super) fn address(subject: String, reply_to: Option<String>) -> Result<Event
 
 /// Subscribes as the container's environment says. `None` if it lists no subscriptions.
 pub(crate) async fn subscribe(template: &Template, log: Notes) -> Result<Option<Source>, String> {
-    let (variables, net) = (template.variables(), template.net());
+    let variables = template.variables();
+    let net = template.net();
     let own_group = format!("dhow.{}.{}.{}", net.identity().namespace, net.workload().name, template.container_name());
     let Some(Settings { subscription, in_flight_max }) = Settings::parse(variables, own_group)? else {
         log("the messaging handler receives nothing, because the variable `subscriptions` is not set");
@@ -122,7 +123,9 @@ pub(crate) async fn subscribe(template: &Template, log: Notes) -> Result<Option<
     let (queue, events) = Queue::new(template.memory(), log.clone());
     Ok(Some(match Client::of(template.services(), variables, &None).backend.as_ref()? {
         Backend::Nats(nats) => {
-            let (nats, queue, name) = (nats.clone(), Arc::new(queue), format!("{name} at {}", nats.endpoint));
+            let nats = nats.clone();
+            let queue = Arc::new(queue);
+            let name = format!("{name} at {}", nats.endpoint);
             let connection = nats.subscribe(&subscription, &queue).await;
             let connection = connection.map_err(|error| format!("{name} failed: {error}"))?;
             Source::at_broker(name.clone(), in_flight_max, events, |stop, outage| async move {

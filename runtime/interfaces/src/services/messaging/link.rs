@@ -262,7 +262,8 @@ impl Head {
     fn parse(arguments: &str, has_headers: bool) -> Option<Self> {
         // NATS accepts longer subjects from other clients than Dhow sends.
         let mut words = arguments.split_ascii_whitespace().take_while(|word| word.len() <= 4 * SUBJECT_BYTES_MAX);
-        let (subject, subscription) = (words.next()?.to_owned(), words.next()?.parse().ok()?);
+        let subject = words.next()?.to_owned();
+        let subscription = words.next()?.parse().ok()?;
         let mut rest: Vec<&str> = words.take(4).collect();
         let bytes = rest.pop()?.parse().ok()?;
         let header_bytes = if has_headers { rest.pop()?.parse().ok()? } else { 0 };
@@ -293,9 +294,11 @@ mod tests {
             ("+OK\r\nHMSG a 1 3 2\r\nhi\r\n", 0, "", "does not follow"),
             ("GET / HTTP/1.1\r\n", 0, "", "does not follow"),
         ] {
-            let ((link, driver), (own, mut other)) = (Link::new(), tokio::io::duplex(1024));
+            let (link, driver) = Link::new();
+            let (own, mut other) = tokio::io::duplex(1024);
             other.write_all(sent.as_bytes()).await.unwrap();
-            let (mut received, reading) = (String::new(), Semaphore::new(MESSAGE_BYTES_MAX));
+            let mut received = String::new();
+            let reading = Semaphore::new(MESSAGE_BYTES_MAX);
             let run = driver.run(BufReader::new(Box::new(own)), &reading, |incoming| {
                 if let Incoming::Message { message, .. } = incoming {
                     received += &format!("{} ", String::from_utf8_lossy(&message.body));

@@ -123,7 +123,8 @@ impl Nats {
             Err(SendError::Refused(reason)) => Some(reason),
             Err(error) => return Err(error.to_string()),
         };
-        let (route, mut moved) = (connection.route.clone(), JoinSet::new());
+        let route = connection.route.clone();
+        let mut moved = JoinSet::new();
         moved.spawn(boxed(async move { route.moved().await }));
         Ok(Publishing { connection, replies_refused, moved })
     }
@@ -199,7 +200,8 @@ impl Nats {
         if is_tls && !self.is_tls_first {
             wire = self.start_tls(wire).await?;
         }
-        let ((link, link_driver), mut driver) = (Link::new(), JoinSet::new());
+        let (link, link_driver) = Link::new();
+        let mut driver = JoinSet::new();
         driver.spawn(dhow_host::metered(boxed(async move {
             link_driver.run(wire, &Semaphore::new(MESSAGE_BYTES_MAX), handle).await
         })));

@@ -82,7 +82,8 @@ impl Peers {
             let mut state = |ip| peers.entry(ip).or_insert_with(|| Peer::start(hub, ip)).state.clone();
             ready.iter().map(|ip| (*ip, state(*ip))).collect()
         };
-        let (mut connected, mut remark) = (Vec::new(), String::new());
+        let mut connected = Vec::new();
+        let mut remark = String::new();
         for (ip, mut state) in states {
             match state.wait_for(|state| !matches!(state, State::Connecting)).await.as_deref() {
                 Ok(State::Connected(link, announcement)) => connected.push((link.clone(), announcement.clone())),
@@ -98,7 +99,8 @@ impl Peers {
 
 impl Peer {
     fn start(hub: &Arc<Hub>, ip: IpAddr) -> Self {
-        let ((sender, state), mut task) = (watch::channel(State::Connecting), JoinSet::new());
+        let (sender, state) = watch::channel(State::Connecting);
+        let mut task = JoinSet::new();
         let local = LocalEnd { hub: Arc::downgrade(hub), net: hub.net().clone(), reading: hub.reading.clone() };
         task.spawn(dhow_host::metered(boxed(async move {
             let mut backoff = RECONNECT;

@@ -51,7 +51,8 @@ fn matches(pattern: &str, subject: &str) -> bool {
 /// Plans the deliveries of a message to matching subscribers, each given with its group. One delivery lists the
 /// subscribers to try, in order; `turn` rotates them.
 pub(super) fn plan_deliveries<T>(matching: impl IntoIterator<Item = (Option<String>, T)>, turn: usize) -> Vec<Vec<T>> {
-    let (mut deliveries, mut groups) = (Vec::new(), BTreeMap::<String, Vec<T>>::new());
+    let mut deliveries = Vec::new();
+    let mut groups = BTreeMap::<String, Vec<T>>::new();
     for (group, subscriber) in matching {
         match group {
             Some(group) => groups.entry(group).or_default().push(subscriber),

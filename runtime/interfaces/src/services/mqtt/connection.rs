@@ -101,8 +101,11 @@ impl Login {
         if !user.is_empty() {
             (endpoint.user, endpoint.password) = (user, Some(password).filter(|password| !password.is_empty()));
         }
-        let (mut client_id, mut is_clean, mut packet_bytes_max) = (String::new(), None, usize::MAX);
-        let (mut attempts_max, mut set_aside_after) = (None, SET_ASIDE_AFTER);
+        let mut client_id = String::new();
+        let mut is_clean = None;
+        let mut packet_bytes_max = usize::MAX;
+        let mut attempts_max = None;
+        let mut set_aside_after = SET_ASIDE_AFTER;
         for (name, value) in url.query_pairs() {
             match (&*name, &*value) {
                 ("client_id", _) => client_id = value.into_owned(),
@@ -164,7 +167,8 @@ impl Login {
     }
 
     pub(super) fn check_size(&self, Publication { head, payload, .. }: &Publication) -> Result<(), Error> {
-        let (bytes, max) = (head.len() + payload.len(), self.packet_bytes_max);
+        let bytes = head.len() + payload.len();
+        let max = self.packet_bytes_max;
         match bytes <= max {
             true => Ok(()),
             false => Err(Error::Other(format!("{bytes} bytes exceed `max_outgoing_packet_size_bytes={max}`"))),
@@ -271,7 +275,8 @@ impl Connection {
         let (wire, route) =
             login.endpoint.connect(dialer).await.map_err(|error| Error::ConnectionFailed(error.to_string()))?;
         let keep_alive = Duration::from_secs(login.keep_alive_secs.into());
-        let (mut connection, packet) = (Self::new(wire, route, keep_alive), login.packet()?);
+        let mut connection = Self::new(wire, route, keep_alive);
+        let packet = login.packet()?;
         let [session, code] = limited(connection.exchange(&packet, CONNACK)).await?;
         connection.is_resumed = session & 1 != 0;
         Ok((connection, code))

@@ -31,7 +31,8 @@ pub(super) enum Sharing {
 impl Login {
     /// Decides how a publisher with this login connects.
     pub(super) fn sharing(&self, trigger: &Login) -> Sharing {
-        let (own, other) = (&self.endpoint, &trigger.endpoint);
+        let own = &self.endpoint;
+        let other = &trigger.endpoint;
         let is_same_login = own.host.eq_ignore_ascii_case(&other.host)
             && (own.port, own.is_tls) == (other.port, other.is_tls)
             && (&own.user, &own.password, &self.certificate) == (&other.user, &other.password, &trigger.certificate);
@@ -73,7 +74,8 @@ impl Link {
     /// Returns the link of a login, for the workload that has this directory.
     pub(super) fn of(dir: &Path, login: &Login) -> Arc<Self> {
         static LINKS: parking_lot::Mutex<Vec<Weak<Link>>> = parking_lot::Mutex::new(Vec::new());
-        let (mut links, key) = (LINKS.lock(), (dir.to_owned(), login.endpoint.clone(), login.client_id.clone()));
+        let mut links = LINKS.lock();
+        let key = (dir.to_owned(), login.endpoint.clone(), login.client_id.clone());
         links.retain(|link| link.strong_count() > 0);
         let known = links.iter().filter_map(Weak::upgrade).find(|link| link.key == key);
         known.unwrap_or_else(|| {
@@ -183,7 +185,8 @@ mod tests {
 
     /// The fragment stands for the client certificate.
     fn login(address: &str) -> Login {
-        let (address, certificate) = (address.to_owned(), address.split_once('#').map(|(_, file)| file.into()));
+        let certificate = address.split_once('#').map(|(_, file)| file.into());
+        let address = address.to_owned();
         let arguments = OpenArguments { address, user: String::new(), password: String::new(), keep_alive_secs: 0 };
         Login::new(arguments, certificate).unwrap()
     }

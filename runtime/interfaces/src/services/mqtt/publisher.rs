@@ -78,7 +78,8 @@ impl Clients {
     }
 
     fn turn(&self, Login { endpoint, client_id, .. }: &Login) -> Arc<Turn> {
-        let (mut turns, key) = (self.turns.lock(), (endpoint.host.clone(), endpoint.port, client_id.clone()));
+        let mut turns = self.turns.lock();
+        let key = (endpoint.host.clone(), endpoint.port, client_id.clone());
         turns.retain(|turn| turn.strong_count() > 0);
         let known = turns.iter().filter_map(Weak::upgrade).find(|turn| turn.key == key);
         known.unwrap_or_else(|| {
@@ -108,7 +109,8 @@ impl Publisher {
         let Some((mut sharing, trigger)) = Clients::of(&self.services).closest_trigger(&self.login) else {
             return self.publish_separately(&self.login, &publication).await;
         };
-        let (dialer, link) = (&self.services.dialer, &trigger.link);
+        let dialer = &self.services.dialer;
+        let link = &trigger.link;
         if sharing == Sharing::OtherId {
             if link.other_ids.get().is_none() {
                 let _paused = timeout(TIMEOUT, link.pause()).await.map_err(|_| busy())?;

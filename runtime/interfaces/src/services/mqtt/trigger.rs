@@ -113,7 +113,8 @@ pub(crate) async fn subscribe(components: &[(&SpinComponent, &Template)], log: N
             _ => trigger.home.client_id.clone(),
         };
     }
-    let (mut handlers, mut queues) = (Vec::new(), Vec::new());
+    let mut handlers = Vec::new();
+    let mut queues = Vec::new();
     for (spin, template) in components {
         let filters = filters(spin, template).map_err(|error| format!("component `{}`: {error}", spin.id))?;
         let topics: Vec<&str> = filters.iter().map(|filter| &*filter.text).collect();
@@ -124,8 +125,10 @@ pub(crate) async fn subscribe(components: &[(&SpinComponent, &Template)], log: N
     let name = format!("MQTT broker {}", login.endpoint);
     let outage = Outage::new(&name);
     let log: Notes = Arc::new(move |text| log(&format!("{name}: {text}")));
-    let (home, handlers) = (trigger.home.clone(), Handlers::new(handlers, template.clone(), log.clone()));
-    let (dialer, set_aside) = (template.services().dialer.clone(), SetAside::new(&home));
+    let home = trigger.home.clone();
+    let handlers = Handlers::new(handlers, template.clone(), log.clone());
+    let dialer = template.services().dialer.clone();
+    let set_aside = SetAside::new(&home);
     let link = Link::of(&home.dir, &login);
     Clients::of(template.services()).add_trigger(template.container_name().to_string(), login.clone(), link.clone());
     let turn = turns::of(&trigger.home.dir, &login.client_id);

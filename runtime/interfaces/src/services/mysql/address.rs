@@ -73,7 +73,8 @@ fn parse(text: &str) -> Result<Address, String> {
     if address.user.iter().chain(address.database.iter().flatten()).any(|byte| *byte == 0) {
         return Err("the user or the database contains a NUL byte".to_owned());
     }
-    let (mut wants_verification, mut has_tls_option) = (false, false);
+    let mut wants_verification = false;
+    let mut has_tls_option = false;
     for (key, value) in url.query_pairs() {
         let key = key.to_lowercase();
         has_tls_option |= matches!(key.as_str(), "ssl-mode" | "sslmode" | "require_ssl");

@@ -74,7 +74,9 @@ impl Backend for Connection {
 
     async fn query(&mut self, statement: &Statement<Self>) -> Result<Vec<Column>, Error> {
         let prepared = self.prepare(&statement.sql).await?;
-        let (id, expected, given) = (prepared.statement_id(), prepared.num_params(), statement.parameters.len());
+        let id = prepared.statement_id();
+        let expected = prepared.num_params();
+        let given = statement.parameters.len();
         if usize::from(expected) != given {
             return Err(Error::Query(format!("the statement takes {expected} parameters, but {given} were given")));
         }
@@ -122,7 +124,8 @@ impl Backend for Connection {
 
     async fn cancel(&mut self) -> Result<(), Error> {
         let endpoint = self.packets.route.reached;
-        let (host, memory) = (endpoint.ip().to_string(), self.packets.wire.memory().another());
+        let host = endpoint.ip().to_string();
+        let memory = self.packets.wire.memory().another();
         let server = Server { host: &host, port: endpoint.port() };
         let mut other = Self::connect_to(&self.address, server, &self.dialer, &memory).await?;
         // Behind a load balancer, the ID could be that of an unrelated connection on another server.
@@ -150,7 +153,8 @@ impl Drop for Connection {
 impl Connection {
     async fn connect_to(address: &Address, to: Server<'_>, dialer: &Dialer, memory: &Held) -> Result<Self, Error> {
         let LoggedIn { packets, id } = log_in(address, to, dialer, memory).await?;
-        let (address, dialer) = (address.clone(), dialer.clone());
+        let address = address.clone();
+        let dialer = dialer.clone();
         let mut connection = Self { packets, prepared: None, identity: None, id, address, dialer };
         match connection.run(IDENTITY).await {
             Ok(identity) => connection.identity = identity,
@@ -214,7 +218,8 @@ impl Connection {
     }
 
     async fn read_columns(&mut self, count: u64) -> Result<Vec<Column>, Error> {
-        let (mut columns, mut bytes) = (Vec::new(), 0);
+        let mut columns = Vec::new();
+        let mut bytes = 0;
         for _ in 0..count {
             let packet = self.packets.receive().await?;
             bytes += packet.len() + size_of::<Column>();

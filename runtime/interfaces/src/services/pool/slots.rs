@@ -99,7 +99,8 @@ impl Slots {
         if holder.count() < 2 {
             holder.find(|slot| Arc::ptr_eq(&slot.slots, self).then_some(())).await;
         }
-        let ((sender, permit), count) = (oneshot::channel(), holder.count());
+        let (sender, permit) = oneshot::channel();
+        let count = holder.count();
         {
             let mut preferred = self.preferred.lock();
             preferred.retain(|(_, waiting)| !waiting.is_closed());

@@ -53,7 +53,9 @@ impl Address {
 }
 
 fn servers(config: &Config) -> Result<Vec<Server>, &'static str> {
-    let (hosts, ips, ports) = (config.get_hosts(), config.get_hostaddrs(), config.get_ports());
+    let hosts = config.get_hosts();
+    let ips = config.get_hostaddrs();
+    let ports = config.get_ports();
     let count = hosts.len().max(ips.len());
     if count == 0 {
         return Err("it has no `host`");

@@ -360,7 +360,9 @@ fn parse_columns(body: &[u8]) -> Result<Vec<(String, Oid)>, Error> {
     }
     let column = |_| {
         let name = String::from_utf8_lossy(reader.c_string()?).into_owned();
-        let (_origin, oid, _layout) = (reader.array::<6>()?, reader.array()?, reader.array::<8>()?);
+        let _origin = reader.array::<6>()?;
+        let oid = reader.array()?;
+        let _layout = reader.array::<8>()?;
         Ok((name, Oid::from_be_bytes(oid)))
     };
     (0..count).map(column).collect()
@@ -368,7 +370,8 @@ fn parse_columns(body: &[u8]) -> Result<Vec<(String, Oid)>, Error> {
 
 impl ServerError {
     fn parse(body: &[u8]) -> Result<Self, Error> {
-        let (mut reader, mut fields) = (Reader(body), BTreeMap::new());
+        let mut reader = Reader(body);
+        let mut fields = BTreeMap::new();
         while let [code @ 1..=u8::MAX] = reader.array()? {
             // A code that repeats is malformed, which also bounds this loop.
             if fields.insert(code, reader.c_string()?).is_some() {

@@ -95,7 +95,9 @@ pub(super) fn uuid(raw: &[u8]) -> Result<String, Error> {
 
 /// JSON without insignificant white space, as Spin and wasmCloud return it.
 pub(super) fn json(raw: &[u8]) -> Result<String, Error> {
-    let (mut json, mut is_in_string, mut is_escaped) = (text(raw)?, false, false);
+    let mut json = text(raw)?;
+    let mut is_in_string = false;
+    let mut is_escaped = false;
     json.retain(|c| {
         is_in_string ^= c == '"' && !is_escaped;
         is_escaped = c == '\\' && !is_escaped;
@@ -117,8 +119,10 @@ pub(super) fn numeric(raw: &[u8], held: &mut Held) -> Result<String, Error> {
 
 fn numeric_text(raw: &[u8]) -> Result<String, Error> {
     let mut reader = Reader(raw);
-    let (_count, weight) = (reader.array::<2>()?, i32::from(i16::from_be_bytes(reader.array()?)));
-    let (sign, scale) = (u16::from_be_bytes(reader.array()?), u16::from_be_bytes(reader.array()?));
+    let _count = reader.array::<2>()?;
+    let weight = i32::from(i16::from_be_bytes(reader.array()?));
+    let sign = u16::from_be_bytes(reader.array()?);
+    let scale = u16::from_be_bytes(reader.array()?);
     let mut text = match sign {
         0x0000 => String::new(),
         0x4000 => "-".to_owned(),

@@ -37,7 +37,9 @@ impl Parameter {
 
     /// An array of `bytea`. The binary format names the type of its elements, so the server refuses it for any other.
     pub(super) fn byte_arrays(elements: Vec<Vec<u8>>) -> Self {
-        let (dimensions, has_nulls, lower_bound) = (1, 0, 1);
+        let dimensions = 1;
+        let has_nulls = 0;
+        let lower_bound = 1;
         let header = [dimensions, has_nulls, Type::BYTEA.oid(), elements.len() as u32, lower_bound];
         let mut bytes = header.map(u32::to_be_bytes).concat();
         for element in elements {

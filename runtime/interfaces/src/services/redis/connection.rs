@@ -65,7 +65,8 @@ impl Connection {
     pub(crate) async fn open(dialer: &Dialer, address: &Address, budget: &Budget) -> Result<Self, Failure> {
         let Address { endpoint, database, is_resp3, .. } = address;
         let (wire, route) = address.connect(dialer).await?;
-        let (mut connection, mut charge) = (Self { wire, route }, budget.charge(0)?);
+        let mut connection = Self { wire, route };
+        let mut charge = budget.charge(0)?;
         if let Some(password) = &endpoint.password {
             let user = Some(&endpoint.user).filter(|user| !user.is_empty());
             connection.call(redis::cmd("AUTH").arg(user).arg(password), &mut charge).await?;
@@ -102,7 +103,8 @@ impl Connection {
     /// Reads one reply.
     pub(super) async fn read(&mut self, charge: &mut Charge) -> Result<Value, Failure> {
         let not_resp = || Failure::Reply("not RESP".to_owned());
-        let (mut open, mut first_error) = (Vec::<Aggregate>::new(), None);
+        let mut open = Vec::<Aggregate>::new();
+        let mut first_error = None;
         loop {
             let line = read_line(&mut self.wire, LINE_BYTES_MAX).await?;
             if DEMOTED.iter().any(|code| line.starts_with(code)) {

@@ -52,7 +52,8 @@ pub(super) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
             };
             let mut meter = store.data().memory.for_buffer();
             let body = read_body(body, &mut meter).await?.map_err(|_| HttpError::RuntimeError);
-            let (status, headers) = (head.status.as_u16(), Some(to_pairs(&head.headers)));
+            let status = head.status.as_u16();
+            let headers = Some(to_pairs(&head.headers));
             Ok((body.map(|body| Response { status, headers, body: Some(body) }),))
         })
     })

@@ -37,7 +37,8 @@ impl WagiCall {
         argv: &str,
         stderr: impl StdoutStream + 'static,
     ) -> wasmtime::Result<Result<Self, http::Response<WasiBody>>> {
-        let ((head, body), mut meter) = (request.into_parts(), guest.memory.for_buffer());
+        let (head, body) = request.into_parts();
+        let mut meter = guest.memory.for_buffer();
         let body = match read_body(body, &mut meter).await? {
             Ok(body) => body,
             Err(unread) => return Ok(Err(unread.response())),
@@ -82,7 +83,8 @@ fn variables(head: &Parts, body_bytes: usize, own: &[(String, String)]) -> BTree
         let variable = name.strip_prefix("spin-").map_or_else(|| format!("HTTP_{name}"), |rest| format!("X_{rest}"));
         (variable.to_ascii_uppercase().replace('-', "_"), header(name))
     });
-    let (url, path) = (header("spin-full-url").parse::<Uri>().unwrap_or_default(), header("spin-path-info"));
+    let url = header("spin-full-url").parse::<Uri>().unwrap_or_default();
+    let path = header("spin-path-info");
     let port = url.port_u16().unwrap_or(if url.scheme_str() == Some("https") { 443 } else { 80 });
     let client =
         header("spin-client-addr").parse().map(|client: SocketAddr| client.ip().to_string()).unwrap_or_default();
@@ -114,7 +116,9 @@ fn parse(mut output: Vec<u8>) -> Result<Response, String> {
         return Err(format!("reaches the limit of {} MiB", BODY_BYTES_MAX >> 20));
     }
     let mut lines = output[..output.len().min(HEADERS_BYTES_MAX)].split_inclusive(|byte| *byte == b'\n');
-    let (mut headers, mut status, mut head_bytes) = (Vec::new(), None, 0);
+    let mut headers = Vec::new();
+    let mut status = None;
+    let mut head_bytes = 0;
     loop {
         let line = lines.next().ok_or("has no empty line after its headers")?;
         head_bytes += line.len();

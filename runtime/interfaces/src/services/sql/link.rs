@@ -42,7 +42,8 @@ pub(crate) fn resource<T: 'static>(instance: &mut Instance<'_>, name: &str) -> w
 pub(crate) fn blocking<I: Interface, E: WitError>(instance: &mut Instance<'_>) -> wasmtime::Result<()> {
     resource::<Arc<Session<I::Backend>>>(instance, "connection")?;
     instance.func_wrap_async("[static]connection.open", |mut store, (address,): (String,)| {
-        let (caller, address) = (Caller::of(store.data()), parse_address::<I::Backend>(&address));
+        let caller = Caller::of(store.data());
+        let address = parse_address::<I::Backend>(&address);
         Box::new(async move {
             let session = open(caller, address).await;
             add_session::<I::Backend, E>(store.data_mut(), session)
@@ -95,7 +96,8 @@ pub(crate) fn concurrent<I: Interface, E: WitError>(
 pub(crate) fn connectionless<I: Interface, E: WitError>(instance: &mut Instance<'_>) -> wasmtime::Result<()> {
     type Call<I> = (String, String, Vec<<I as Interface>::Parameter>);
     async fn prepare<I: Interface>(caller: Result<Caller, Error>, call: Call<I>) -> Prepared<I::Backend> {
-        let (caller, (address, sql, parameters)) = (caller?, call);
+        let caller = caller?;
+        let (address, sql, parameters) = call;
         let statement = Statement::new::<I>(sql, parameters, &caller.memory)?;
         Ok((open(Ok(caller), parse_address::<I::Backend>(&address)).await?, statement))
     }

@@ -66,8 +66,10 @@ impl<I: Interface> Rows<I> {
 
     /// Reads all rows. The result is charged until the returned [`Held`] is dropped.
     pub(crate) async fn collect(mut self) -> Result<(Vec<Vec<I::Value>>, Held), Error> {
-        let (limit, deadline) = (self.timeout, self.started + self.timeout);
-        let (mut rows, mut held) = (Vec::new(), self.running.memory());
+        let limit = self.timeout;
+        let deadline = self.started + self.timeout;
+        let mut rows = Vec::new();
+        let mut held = self.running.memory();
         let read = async {
             while let Some(row) = self.next(&mut held).await? {
                 rows.push(row);
@@ -90,7 +92,8 @@ impl<I: Interface> Rows<I> {
         let columns = self.columns();
         // Limited in bytes instead of rows: `pump` waits while `READ_AHEAD_BYTES` are queued.
         let (sender, receiver) = mpsc::unbounded_channel();
-        let ((first_sender, first), (end_sender, end)) = (oneshot::channel(), oneshot::channel());
+        let (first_sender, first) = oneshot::channel();
+        let (end_sender, end) = oneshot::channel();
         let mut pump = Box::pin(async move {
             let ended = self.pump(&sender, first_sender).await.map_err(<I::Backend as Backend>::row_error);
             end_sender.send(ended.map_err(E::from)).ok();
@@ -119,7 +122,8 @@ impl<I: Interface> Rows<I> {
         sender: &mpsc::UnboundedSender<BufferedRow<I::Value>>,
         first: oneshot::Sender<()>,
     ) -> Result<(), Error> {
-        let (room, mut first) = (Arc::new(Semaphore::new(READ_AHEAD_BYTES)), Some(first));
+        let room = Arc::new(Semaphore::new(READ_AHEAD_BYTES));
+        let mut first = Some(first);
         loop {
             let mut held = self.running.memory();
             let Some(values) = within(self.timeout, self.next(&mut held)).await? else { return Ok(()) };

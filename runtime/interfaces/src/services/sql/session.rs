@@ -65,7 +65,8 @@ impl<B: Backend> Session<B> {
     }
 
     pub(crate) async fn query<I: Interface<Backend = B>>(&self, statement: Statement<B>) -> Result<Rows<I>, Error> {
-        let (mut running, started) = (self.start().await?, Instant::now());
+        let mut running = self.start().await?;
+        let started = Instant::now();
         let columns = within(self.timeout, running.query(&statement)).await?;
         Rows::new(running, columns, self.timeout, started)
     }

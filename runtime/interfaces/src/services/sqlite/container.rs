@@ -82,7 +82,8 @@ impl Container {
             return Err(Error::Io(format!("a database's path may be at most {} bytes", vfs::PATH_BYTES_MAX / 2)));
         }
         loop {
-            let (this, name) = (self.clone(), name.clone());
+            let this = self.clone();
+            let name = name.clone();
             let locate = move || -> Result<_, Error> {
                 vfs::initialize()?;
                 let located = this.locate(&name, access)?;
@@ -123,7 +124,8 @@ impl Container {
 
     /// Applies a log of 0.5, unless it is damaged or would ruin an intact database.
     async fn verify(self: Arc<Self>, file: DatabaseFile, records: Arc<Records>, charge: Charge) -> std::io::Result<()> {
-        let (at, pending) = (file.clone(), records.clone());
+        let at = file.clone();
+        let pending = records.clone();
         let preview = move || pending.is_pending(&at)?.then(|| Found::new(at, Purpose::Preview(None))).transpose();
         let Some(before) = blocking(preview).await? else { return Ok(()) };
         let after = Found { purpose: Purpose::Preview(Some(records.clone())), ..before.clone() };

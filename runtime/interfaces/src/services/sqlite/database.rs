@@ -61,10 +61,8 @@ pub(super) fn c_string(sql: &str) -> Result<CString, Error> {
 
 impl Raw {
     pub(super) fn open(name: &CStr, flags: c_int) -> Result<Self, c_int> {
-        let (mut raw, flags) = (
-            Self { db: null_mut(), prepared: Vec::new() },
-            flags | ffi::SQLITE_OPEN_NOMUTEX | ffi::SQLITE_OPEN_PRIVATECACHE,
-        );
+        let mut raw = Self { db: null_mut(), prepared: Vec::new() };
+        let flags = flags | ffi::SQLITE_OPEN_NOMUTEX | ffi::SQLITE_OPEN_PRIVATECACHE;
         // SAFETY: the names are C strings, and the connection is used only if it was opened.
         unsafe {
             check(ffi::sqlite3_open_v2(name.as_ptr(), &raw mut raw.db, flags, vfs::NAME.as_ptr()))?;
@@ -110,7 +108,8 @@ impl Raw {
             self.prepared[at..].rotate_left(1);
             return Ok(statement);
         }
-        let (len, mut statement) = (c_int::try_from(sql.len()).map_err(|_| ffi::SQLITE_TOOBIG)?, null_mut());
+        let len = c_int::try_from(sql.len()).map_err(|_| ffi::SQLITE_TOOBIG)?;
+        let mut statement = null_mut();
         // SAFETY: the connection is open, and no statement of the list is running.
         unsafe {
             check(ffi::sqlite3_prepare_v3(self.db, sql.as_ptr().cast(), len, 0, &raw mut statement, null_mut()))?;
@@ -204,7 +203,8 @@ impl Database {
 
     /// Unlike the pragma, this also works in a transaction, and leaves the connection fit for the pool.
     pub(super) fn set_foreign_keys(&mut self, keys: ForeignKeys) -> Result<(), Error> {
-        let (option, value) = (ffi::SQLITE_DBCONFIG_ENABLE_FKEY, c_int::from(keys == ForeignKeys::On));
+        let option = ffi::SQLITE_DBCONFIG_ENABLE_FKEY;
+        let value = c_int::from(keys == ForeignKeys::On);
         // SAFETY: the connection is open, and the call neither allocates nor reaches a file.
         check(unsafe { ffi::sqlite3_db_config(self.raw.db, option, value, null_mut::<c_int>()) })
             .map_err(|code| self.error(code))
@@ -212,7 +212,9 @@ impl Database {
 
     /// Compiles the first statement of a script without running it. Returns its length and its effect.
     pub(super) fn peek(&mut self, script: &CStr) -> Result<(usize, Option<KeyEffect>), Error> {
-        let (start, mut statement, mut rest) = (script.as_ptr(), null_mut(), script.as_ptr());
+        let start = script.as_ptr();
+        let mut statement = null_mut();
+        let mut rest = script.as_ptr();
         self.context.rules.key_effect.take();
         // SAFETY: the connection is open, and the statement is live or null.
         unsafe {
@@ -239,8 +241,10 @@ impl Database {
     /// With the number of a cursor, a query returns only its first batch.
     fn execute_as<T: Text>(&mut self, cursor: Option<u32>, sql: &str, values: &[Value<T>]) -> Result<Rows<T>, Error> {
         self.error_code.take();
-        let (rows, pragma) = (self.run(cursor, sql, values), self.context.rules.pragma.take());
-        let (rows, own) = (rows?, || self.context.places().into_iter().next());
+        let rows = self.run(cursor, sql, values);
+        let pragma = self.context.rules.pragma.take();
+        let rows = rows?;
+        let own = || self.context.places().into_iter().next();
         match pragma {
             // A database that is still empty enters WAL mode after its first commit.
             Some(Pragma::JournalMode(schema)) if schema == "main" && own().is_some_and(|own| own.wants_log()) => {
@@ -250,7 +254,8 @@ impl Database {
                 return self.run(None, &format!("PRAGMA \"{}\".journal_mode", schema.replace('"', "\"\"")), &[]);
             }
             Some(Pragma::Synchronous) => {
-                let (own, level) = (own(), self.run::<T>(None, "PRAGMA main.synchronous", &[])?.result.rows.pop());
+                let own = own();
+                let level = self.run::<T>(None, "PRAGMA main.synchronous", &[])?.result.rows.pop();
                 let is_off = level.is_some_and(|row| matches!(row.values[..], [Value::Integer(0)]));
                 own.inspect(|own| own.syncs.set(!is_off));
             }

@@ -66,7 +66,8 @@ impl OpenFile {
 
     /// Returns how many bytes there were.
     pub(super) fn read(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let (context, len) = (context()?, buffer.len());
+        let context = context()?;
+        let len = buffer.len();
         // Some statements read a whole database without reporting progress. Only the yield matters here, because a
         // rollback must be able to read after the deadline.
         if len >= 512 {
@@ -100,7 +101,9 @@ impl OpenFile {
     }
 
     pub(super) fn write(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let (file, mut copy, log) = (self.file.clone(), bytes.to_vec(), self.place.active_log().cloned());
+        let file = self.file.clone();
+        let mut copy = bytes.to_vec();
+        let log = self.place.active_log().cloned();
         // SQLite skips the rollback of a journal whose super-journal it cannot find, and another container has other
         // paths. Without the reference, a transaction is atomic in each file, as in WAL mode.
         if self.suffix == JOURNAL && bytes == JOURNAL_MAGIC {
@@ -119,7 +122,8 @@ impl OpenFile {
     }
 
     pub(super) fn sync(&mut self) -> io::Result<()> {
-        let (file, is_new) = (self.file.clone(), std::mem::take(&mut self.is_new));
+        let file = self.file.clone();
+        let is_new = std::mem::take(&mut self.is_new);
         self.place.note_sync();
         self.place.slow(move |at| {
             at.dir.volume.sync_local(&file, Flush::Data)?;
@@ -128,13 +132,15 @@ impl OpenFile {
     }
 
     pub(super) fn len(&self) -> io::Result<u64> {
-        let (file, logged) = (self.file.clone(), self.place.preview().map_or(0, wal::Records::database_bytes));
+        let file = self.file.clone();
+        let logged = self.place.preview().map_or(0, wal::Records::database_bytes);
         self.place.quick(move |_| Ok(file.metadata()?.len().max(logged)))
     }
 
     /// Raises the lock. Returns `false` if another connection is in the way.
     pub(super) fn lock(&mut self, level: c_int) -> io::Result<bool> {
-        let (file, held) = (self.file.clone(), self.lock);
+        let file = self.file.clone();
+        let held = self.lock;
         if held == SQLITE_LOCK_NONE && !self.place.begin()? {
             return Ok(false);
         }
@@ -179,7 +185,8 @@ pub(super) fn write_within_quota(
     excess: u64,
 ) -> io::Result<()> {
     let dir = &at.dir;
-    let (meta, mut added) = (file.metadata()?, pages_of(offset, bytes.len()));
+    let meta = file.metadata()?;
+    let mut added = pages_of(offset, bytes.len());
     // Blocks include the file system's index, so they do not tell whether a page beyond the end is allocated.
     let has_holes = meta.blocks() * 512 < meta.len();
     if !has_holes {

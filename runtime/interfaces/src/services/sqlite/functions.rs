@@ -45,7 +45,8 @@ pub(super) fn replace_builtins(raw: &Raw) -> c_int {
             ffi::sqlite3_create_function_v2(raw.db, name.as_ptr(), *count, flags, index, Some(call), None, None, None)
         }
     });
-    let (name, flags) = (c"randomblob".as_ptr(), ffi::SQLITE_UTF8 | ffi::SQLITE_INNOCUOUS);
+    let name = c"randomblob".as_ptr();
+    let flags = ffi::SQLITE_UTF8 | ffi::SQLITE_INNOCUOUS;
     // SAFETY: the connection is open.
     codes.find(|code| *code != SQLITE_OK).unwrap_or_else(|| unsafe {
         ffi::sqlite3_create_function_v2(raw.db, name, 1, flags, null_mut(), Some(random_blob), None, None, None)
@@ -60,7 +61,8 @@ unsafe extern "C" fn random_blob(result: *mut sqlite3_context, _: c_int, argumen
         if len > i64::from(VALUE_BYTES_MAX) {
             return ffi::sqlite3_result_error_toobig(result);
         }
-        let (block, mut filled) = (ffi::sqlite3_malloc(len as c_int), 0);
+        let block = ffi::sqlite3_malloc(len as c_int);
+        let mut filled = 0;
         if block.is_null() {
             return ffi::sqlite3_result_error_nomem(result);
         }

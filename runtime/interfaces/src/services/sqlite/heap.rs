@@ -59,7 +59,8 @@ impl Heap {
 
     /// Returns freed memory to the container's account.
     pub(super) fn trim(&self) {
-        let (needed, mut charge) = (self.needed(self.used.get()), self.charge.borrow_mut());
+        let needed = self.needed(self.used.get());
+        let mut charge = self.charge.borrow_mut();
         if needed < charge.bytes() {
             let _always_fits = charge.resize(needed);
         }
@@ -75,7 +76,8 @@ impl Heap {
             return Err("the statement is nested too deeply".to_owned());
         }
         self.deepest.set(self.deepest.get().max(depth));
-        let (needed, mut charge) = (self.needed(used), self.charge.borrow_mut());
+        let needed = self.needed(used);
+        let mut charge = self.charge.borrow_mut();
         if needed > charge.bytes() && !charge.resize(needed) {
             return Err("the container's memory limit is reached".to_owned());
         }

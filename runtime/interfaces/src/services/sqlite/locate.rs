@@ -40,7 +40,8 @@ impl Container {
     }
 
     fn locate_path(&self, name: &str, access: Access) -> Result<Located, Error> {
-        let (path, stores) = (Path::new(name), &self.stores);
+        let path = Path::new(name);
+        let stores = &self.stores;
         let found = self.files.locate_database(name, access != Access::Read)?;
         let plain = |makes| found.as_ref().map_or(Ok(None), |found| stores.database_at(found, name, makes));
         let has_file = || plain(false)?.map_or(Ok(false), |file| file.has_content(DATABASE));

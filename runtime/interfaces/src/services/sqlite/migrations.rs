@@ -34,7 +34,8 @@ pub(super) fn read(stores: &Stores, label: &str) -> Result<Vec<Migration>, Error
 }
 
 fn read_all(volume: &StoreLocation) -> std::io::Result<Vec<Migration>> {
-    let (mut migrations, mut left) = (Vec::new(), SCRIPTS_BYTES_MAX);
+    let mut migrations = Vec::new();
+    let mut left = SCRIPTS_BYTES_MAX;
     for name in volume.file_names()?.into_iter().filter(|name| name.ends_with(".sql")) {
         let script =
             volume.read_file(&name, left).and_then(|bytes| String::from_utf8(bytes).map_err(std::io::Error::other));
@@ -96,9 +97,12 @@ fn run_in_new_database(database: &mut Database, script: &str) -> Result<(), Erro
 /// pragma for that.
 fn run_script(database: &mut Database, script: &str) -> Result<(), Error> {
     let terminated = c_string(script)?;
-    let (mut at, mut setting, mut before) = (0, None, None);
+    let mut at = 0;
+    let mut setting = None;
+    let mut before = None;
     while at < script.len() {
-        let (rest, mut keys) = (&terminated.as_c_str()[at..], setting.unwrap_or(ForeignKeys::On));
+        let rest = &terminated.as_c_str()[at..];
+        let mut keys = setting.unwrap_or(ForeignKeys::On);
         database.set_foreign_keys(keys)?;
         // With foreign keys, some statements do not compile while a table is missing.
         let (len, effect) = database.peek(rest).or_else(|_| {

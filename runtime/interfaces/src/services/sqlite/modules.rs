@@ -92,7 +92,8 @@ pub(crate) fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> 
 fn decode(mut request: &[u8]) -> Option<(String, Vec<Value>)> {
     let mut values = Vec::new();
     while !request.is_empty() && values.len() < VALUES_MAX {
-        let (tag, word) = (request.try_get_u8().ok()?, request.try_get_u64_le().ok()?);
+        let tag = request.try_get_u8().ok()?;
+        let word = request.try_get_u64_le().ok()?;
         let mut content = || Some(request.split_off(..usize::try_from(word).ok()?)?.to_vec());
         values.push(match tag {
             NULL => Value::Null,

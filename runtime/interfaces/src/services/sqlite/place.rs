@@ -121,7 +121,8 @@ impl Place {
         &self,
         work: impl FnOnce(&DatabaseFile) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        let (found, locks) = (self.found.clone(), (self.main.get().cloned(), self.locks.get().cloned()));
+        let found = self.found.clone();
+        let locks = (self.main.get().cloned(), self.locks.get().cloned());
         context()?.wait_for(blocking(move || {
             let result = work(&found.file);
             // If the connection was dropped meanwhile, its locks and its log have been held until now.
@@ -173,7 +174,8 @@ impl Place {
         let Some(log) = self.found.log().filter(|log| log.is_wanted() && self.locks.get().is_none()) else {
             return Ok(true);
         };
-        let (shared, id) = (log.clone(), self.id.get());
+        let shared = log.clone();
+        let id = self.id.get();
         let main = self.main.get().cloned().ok_or_else(closed)?;
         // An idle connection may know the file by another name.
         if log.active().is_none() && !self.slow(move |_| contend(&main, || shared.activate(id)))? {
@@ -281,7 +283,8 @@ impl Place {
     }
 
     pub(super) fn unlock_wal(&self, slots: Range<usize>) -> io::Result<()> {
-        let (locks, mut trimmed) = (self.wal_locks()?, Ok(()));
+        let locks = self.wal_locks()?;
+        let mut trimmed = Ok(());
         if locks.is_for_writing(&slots) {
             // They belong to a transaction that was rolled back.
             self.unwritten.take();

@@ -51,7 +51,8 @@ impl Databases {
             Some((_, text)) => dhow_types::duration_ms(text).map(Duration::from_millis),
             None => Some(TIMEOUT),
         };
-        let (pool, mut pools) = (Arc::new(Pool::new(CONNECTIONS_MAX)), POOLS.lock());
+        let pool = Arc::new(Pool::new(CONNECTIONS_MAX));
+        let mut pools = POOLS.lock();
         pools.retain(|pool| pool.strong_count() > 0);
         pools.push(Arc::downgrade(&pool));
         Self {
@@ -67,7 +68,9 @@ impl Databases {
         if let Name::Label(label) = name
             && !self.migrated.lock().contains(&label)
         {
-            let (stores, name, found) = (self.container.stores.clone(), label.clone(), found.clone());
+            let stores = self.container.stores.clone();
+            let name = label.clone();
+            let found = found.clone();
             let migrations = blocking(move || migrations::read(&stores, &name)).await?;
             if !migrations.is_empty() {
                 // A connection of their own keeps the guest from inheriting their pragmas.
@@ -118,7 +121,8 @@ impl Session {
         name: Name,
         keys: ForeignKeys,
     ) -> impl Future<Output = Result<Arc<Self>, Error>> + Send + use<> {
-        let (databases, charge) = (guest.services.state.get_or_init(|| Databases::new(guest)), guest.memory.charge());
+        let databases = guest.services.state.get_or_init(|| Databases::new(guest));
+        let charge = guest.memory.charge();
         let holder = Holder::of(guest);
         async move {
             let invalid = || Error::Io(format!("`{TIMEOUT_VARIABLE}` must be a duration between `1ms` and `24h`"));

@@ -220,7 +220,8 @@ unsafe impl Send for Connection {}
 impl Connection {
     /// A connection whose database is not open yet.
     pub(super) fn new(container: Arc<Container>, charge: Charge, timeout: Duration) -> Result<Self, Error> {
-        let (stack, now) = (DefaultStack::new(STACK_BYTES)?, Instant::now());
+        let stack = DefaultStack::new(STACK_BYTES)?;
+        let now = Instant::now();
         let context = Context {
             working_dir: container.working_dir.clone().into(),
             container,
@@ -250,7 +251,8 @@ impl Connection {
         &mut self,
         work: impl FnOnce(&mut Database) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
-        let (mut resumed, mut cheap_left) = (Instant::now(), CHEAP_MAX);
+        let mut resumed = Instant::now();
+        let mut cheap_left = CHEAP_MAX;
         let mut running = self.start(resumed, work)?;
         let mut step = running.resume(resumed + cheap_left);
         loop {
@@ -337,7 +339,8 @@ impl<T: Send + 'static> Running<T> {
         }
         let context = self.context.clone();
         context.is_expensive.set(true);
-        let (mut abandon, deadline) = (Abandon(Some(context.clone())), context.deadline.get().max(Instant::now()));
+        let mut abandon = Abandon(Some(context.clone()));
+        let deadline = context.deadline.get().max(Instant::now());
         let slice = move || {
             let step = self.resume(Instant::now() + SLICE);
             (self, step)

@@ -62,7 +62,8 @@ impl Threads {
             return Err(Error::Io("timed out waiting for other expensive statements to end".to_owned()));
         };
         let (sender, receiver) = oneshot::channel();
-        let (id, owed_ns) = (Arc::<ThreadId>::default(), self.owed_ns.clone());
+        let id = Arc::<ThreadId>::default();
+        let owed_ns = self.owed_ns.clone();
         let mut waiting = Waiting { namespace: &self.namespace, thread: Some(Arc::downgrade(&id)) };
         let owner = dhow_heap::Owner::current();
         std::thread::Builder::new().name("dhow-sqlite".to_owned()).spawn(move || {
@@ -144,7 +145,8 @@ mod tests {
     #[test]
     fn clean_up_runs_after_its_runtime_has_shut_down() {
         let handle = tokio::runtime::Builder::new_current_thread().build().unwrap().handle().clone();
-        let (_entered, (done, wait)) = (handle.enter(), std::sync::mpsc::channel());
+        let _entered = handle.enter();
+        let (done, wait) = std::sync::mpsc::channel();
         clean_up(move || done.send(()).unwrap());
         wait.recv().unwrap();
     }

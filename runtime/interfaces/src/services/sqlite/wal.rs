@@ -253,11 +253,13 @@ impl Log {
     /// Starts to use the log for the file `id`, unless that is no database yet or has a transaction to roll back. Returns
     /// `false` if a lock is in the way. Blocks.
     pub(super) fn activate(&self, id: FileId) -> io::Result<bool> {
-        let (at, mut slot) = (&self.at, self.slot.lock());
+        let at = &self.at;
+        let mut slot = self.slot.lock();
         if self.active().is_some() || at.stat(DATABASE)?.is_none_or(|stat| stat.st_ino != id.0 || stat.st_size == 0) {
             return Ok(true);
         }
-        let (is_passive, descriptors) = (is_passive(at), at.dir.take_descriptors(2)?);
+        let is_passive = is_passive(at);
+        let descriptors = at.dir.take_descriptors(2)?;
         let database = Held(at.open(DATABASE, if is_passive { OFlags::RDONLY } else { OFlags::RDWR })?);
         if !lock(&database.0, is_passive)? {
             return Ok(false);

@@ -119,7 +119,8 @@ pub(super) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
             (&step, &entry.site, cluster.node(entry.name()))
             && meta::label(node, site::LABEL) != Some(site)
         {
-            let (name, label) = (entry.name(), site::LABEL);
+            let name = entry.name();
+            let label = site::LABEL;
             output::note(format!(
                 "warning: node {name} is not in the Site {site}; move it with `kubectl label node {name} {label}={site} --overwrite`"
             ));
@@ -220,7 +221,8 @@ async fn restore(client: &Client, node: &str, backup: Option<&PathBuf>, global: 
         return Ok(());
     };
     output::note(format!("waiting for node {node} to join"));
-    let (path, end) = (format!("/api/v1/nodes/{}", escape(node)), Instant::now() + JOIN_MAX);
+    let path = format!("/api/v1/nodes/{}", escape(node));
+    let end = Instant::now() + JOIN_MAX;
     while !client.get(&path).await.is_ok_and(|node| meta::is_ready(&node)) {
         ensure!(Instant::now() < end, "node `{node}` has not joined: see its log, and then run `{command}`");
         sleep(POLL).await;

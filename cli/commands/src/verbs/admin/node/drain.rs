@@ -67,7 +67,8 @@ async fn evict(client: &Client, node: &str, mut pods: Vec<Tree>) -> anyhow::Resu
     let mut told = BTreeSet::new();
     while !pods.is_empty() {
         for pod in pods.iter().filter(|pod| !meta::is_deleting(pod)) {
-            let (namespace, name) = (meta::namespace(pod), meta::name(pod));
+            let namespace = meta::namespace(pod);
+            let name = meta::name(pod);
             let eviction = json!({
                 "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"namespace": namespace, "name": name},
                 "deleteOptions": {"preconditions": {"uid": meta::uid(pod)}},

@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn only_a_node_that_says_so_counts_as_confirmed() {
-        let (keyed, keyless) = (json!({"metadata": {"annotations": {KEY_ANNOTATION: "k"}}}), json!({}));
+        let keyed = json!({"metadata": {"annotations": {KEY_ANNOTATION: "k"}}});
+        let keyless = json!({});
         for (node, response, want) in [
             (&keyed, Some((200, "true")), "1 of 1 other nodes confirm"),
             (&keyed, Some((200, "false")), "have not heard of the removal yet, and still accept it: n"),

@@ -175,7 +175,8 @@ impl Search<'_> {
     /// Prints the first result, and then new lines until interrupted. Waits if the cluster is unavailable.
     async fn follow(&mut self, first: Found, since: Option<&str>, print: impl Fn(&[Line])) -> anyhow::Result<()> {
         let since = since.and_then(|since| parse_time(since, first.time).ok());
-        let (mut follower, mut has_failed) = (Follower::new(first.time, since, &first.lines, first.has_older), false);
+        let mut follower = Follower::new(first.time, since, &first.lines, first.has_older);
+        let mut has_failed = false;
         print(&follower.handle_lines(first.time, first.lines, &first.warnings));
         loop {
             tokio::time::sleep(ROUND_EVERY).await;
@@ -198,7 +199,8 @@ impl Search<'_> {
     async fn newest(&mut self, since: &str, count: usize, is_wanted: impl Fn(&Line) -> bool) -> anyhow::Result<Found> {
         let mut page = self.page(since, count, "").await?;
         let time = Time::parse(&page.time).context("reading the time of the search")?;
-        let (mut lines, mut warnings) = (Vec::new(), BTreeSet::new());
+        let mut lines = Vec::new();
+        let mut warnings = BTreeSet::new();
         loop {
             lines.extend(page.lines.into_iter().rev().filter(&is_wanted));
             warnings.extend(page.warnings);
@@ -216,7 +218,9 @@ impl Search<'_> {
     }
 
     async fn page(&self, since: &str, count: usize, token: &str) -> anyhow::Result<Page> {
-        let (since, limit, token) = (escape(since), count.clamp(1, PAGE_LINES_MAX), escape(token));
+        let since = escape(since);
+        let limit = count.clamp(1, PAGE_LINES_MAX);
+        let token = escape(token);
         let path = format!("{PATH}?{}since={since}&limit={limit}&continue={token}", self.query);
         match self.session.client.text(Method::GET, &path, None).await {
             Ok(body) => serde_json::from_slice(&body).context("reading the result of the search"),

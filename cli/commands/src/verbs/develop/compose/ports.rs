@@ -29,7 +29,8 @@ pub(super) async fn check(stack: &Stack, plan: &Plan, is_replaced: impl Fn(&str)
     if nodes.iter().any(IpAddr::is_ipv4) {
         nodes.retain(IpAddr::is_ipv4);
     }
-    let (pods, services) = (stack.list(PODS).await?, stack.list(SERVICES).await?);
+    let pods = stack.list(PODS).await?;
+    let services = stack.list(SERVICES).await?;
     for Service { name, published, .. } in &plan.services {
         for &PublishedPort { published, host_ip, protocol, .. } in published {
             let Some(number) = published.filter(|port| host_ip.is_some() || *port >= PRIVILEGED_END) else { continue };

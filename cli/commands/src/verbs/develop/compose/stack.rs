@@ -96,7 +96,9 @@ impl Stack {
 
     /// Creates a ConfigMap or a Secret, or replaces its data. Returns the line to print.
     pub(super) async fn replace(&self, object: &Tree) -> anyhow::Result<String> {
-        let (kind, name, client) = (Kind::of(object), name_of(object), &self.session.client);
+        let kind = Kind::of(object);
+        let name = name_of(object);
+        let client = &self.session.client;
         let done = match self.get(kind, name).await? {
             None => client.create(&self.path(kind, None), object).await.map(|_| "created")?,
             Some(current) if ["data", "binaryData"].iter().all(|key| current[key] == object[key]) => "unchanged",

@@ -116,7 +116,8 @@ async fn check_objects(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
     let namespace = &stack.session.namespace;
     let mut foreign = Vec::new();
     for object in plan.all_objects() {
-        let (kind, name) = (Kind::of(object), name_of(object));
+        let kind = Kind::of(object);
+        let name = name_of(object);
         let Some(current) = stack.get(kind, name).await? else { continue };
         let volumes = [&current, object].map(|it| it["metadata"]["annotations"][VOLUME_ANNOTATION].as_str());
         if !stack.owns(&current) {

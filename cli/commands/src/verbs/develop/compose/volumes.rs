@@ -115,7 +115,8 @@ async fn warn_of_unpublished(stack: &Stack, volume: &SharedVolume) -> anyhow::Re
 /// Records the names of the project's volumes on their PersistentVolumes, where other projects find them.
 pub(super) async fn publish(stack: &Stack, plan: &Plan) -> anyhow::Result<()> {
     for volume in plan.shared.iter().filter(|volume| !volume.is_external) {
-        let (name, claim) = (&volume.name, stack.get(CLAIMS, &volume.claim).await?.unwrap_or_default());
+        let name = &volume.name;
+        let claim = stack.get(CLAIMS, &volume.claim).await?.unwrap_or_default();
         if claim["status"]["phase"] != "Bound" {
             continue;
         }
@@ -164,7 +165,8 @@ pub(super) async fn remove(stack: &Stack, external: &[(&str, String)]) -> anyhow
 
 /// Removes and returns claims, except those that a Pod of another project mounts: their deletion would never end.
 async fn remove_claims(stack: &Stack, is_doomed: impl Fn(&Tree) -> bool) -> anyhow::Result<Vec<Tree>> {
-    let (mut claims, pods) = (stack.list(CLAIMS).await?, list(stack, &stack.path(PODS, None)).await?);
+    let mut claims = stack.list(CLAIMS).await?;
+    let pods = list(stack, &stack.path(PODS, None)).await?;
     claims.retain(is_doomed);
     claims.retain(|claim| {
         let is_claim = |volume: &Tree| volume["persistentVolumeClaim"]["claimName"] == name_of(claim);
@@ -181,7 +183,8 @@ async fn remove_claims(stack: &Stack, is_doomed: impl Fn(&Tree) -> bool) -> anyh
 /// Returns a namespace that has a claim for one of these PersistentVolumes, or is about to get one.
 async fn user<'a>(stack: &Stack, volumes: &[&'a Tree]) -> anyhow::Result<Option<&'a str>> {
     for volume in volumes {
-        let (namespace, name) = (namespace_of(volume), meta::text(volume, "spec.claimRef.name"));
+        let namespace = namespace_of(volume);
+        let name = meta::text(volume, "spec.claimRef.name");
         let path = resource_path("", "v1", "persistentvolumeclaims", Some(namespace), Some(name));
         let uid = &volume["spec"]["claimRef"]["uid"];
         if uid.is_null() || stack.find(&path).await?.is_some_and(|claim| claim["metadata"]["uid"] == *uid) {

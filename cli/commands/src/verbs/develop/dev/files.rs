@@ -80,7 +80,8 @@ enum Difference {
 
 impl Files {
     pub(super) fn new(project: &Project, banner: String) -> Self {
-        let (known, pending) = (BTreeMap::new(), BTreeMap::new());
+        let known = BTreeMap::new();
+        let pending = BTreeMap::new();
         let mut files = Self { project: project.clone(), known, pending, banner, warnings: BTreeSet::new() };
         files.follow(project);
         files
@@ -179,7 +180,8 @@ impl Scan {
         for directory in project.manifest_directories() {
             self.walk(&directory, &Rules::default(), &Role::Manifest, &|_| true);
         }
-        let (root, components) = (&project.root, &project.components);
+        let root = &project.root;
+        let components = &project.components;
         let inherited = with_gitignore(Rules::default(), root);
         components.iter().for_each(|component| self.component(component, &inherited));
         if components.iter().all(|component| component.directory != *root) {
@@ -208,8 +210,8 @@ impl Scan {
             let fixed = pattern
                 .find(['*', '?', '['])
                 .map_or(pattern.len(), |at| pattern[..at].rfind('/').map_or(0, |at| at + 1));
-            let (start, rest) =
-                (directory.join(&pattern[..fixed]), Pattern::new(&pattern[fixed..]).unwrap_or_default());
+            let start = directory.join(&pattern[..fixed]);
+            let rest = Pattern::new(&pattern[fixed..]).unwrap_or_default();
             let Ok(metadata) = start.metadata() else {
                 self.missing.push(pattern.to_owned());
                 continue;
@@ -234,7 +236,8 @@ impl Scan {
             if self.entries > ENTRIES_MAX {
                 return;
             }
-            let (path, is_directory) = (entry.path(), entry.file_type().is_ok_and(|kind| kind.is_dir()));
+            let path = entry.path();
+            let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
             if rules.ignores(&path, is_directory) || !is_wanted(&path) {
                 continue;
             }

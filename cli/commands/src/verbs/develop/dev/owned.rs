@@ -38,7 +38,8 @@ pub(super) struct Owned {
 impl Owned {
     /// Takes over the objects that a killed run has left.
     pub(super) async fn new(session: Arc<Session>, development: Development) -> anyhow::Result<Self> {
-        let (earlier_claims, jobs) = (BTreeMap::new(), BTreeMap::new());
+        let earlier_claims = BTreeMap::new();
+        let jobs = BTreeMap::new();
         // A user of one namespace can push only below its name.
         let is_confined = session.client.get("/dhow/v1/images").await.is_err_and(|err| err.is(403))
             && images::list(&session).await.is_ok();

@@ -231,7 +231,8 @@ impl Shared {
         let pod = items(&pods).iter().find(|pod| is_serving(pod));
         let pod = pod.with_context(|| format!("service/{name} has no ready Pod; see the output of `dhow dev`"))?;
         let port = pod_port(&Mapping { local: 0, remote: Port::Number(*port) }, Some(&service), pod)?;
-        let (client, path) = (client.clone(), format!("{collection}/{}/portforward", name_of(pod)));
+        let client = client.clone();
+        let path = format!("{collection}/{}/portforward", name_of(pod));
         let (near, far) = tokio::io::duplex(PIPE_BYTES);
         tokio::spawn(boxed(async move {
             if let Err(err @ dhow_client::ClientError::Forward(_)) = client.forward(&path, port, far).await {

@@ -82,7 +82,8 @@ async fn problems(session: Arc<Session>, namespace: String, objects: watch::Rece
         };
         object.namespace == namespace && objects.borrow().iter().any(derives)
     };
-    let (mut printed, mut pause) = (BTreeSet::new(), DIAGNOSIS_PAUSE);
+    let mut printed = BTreeSet::new();
+    let mut pause = DIAGNOSIS_PAUSE;
     loop {
         tokio::time::sleep(pause).await;
         let began = Instant::now();
@@ -151,7 +152,8 @@ async fn print_log(session: Arc<Session>, path: String, container: String) {
     let response = session.client.stream(Method::GET, &path, "*/*", None).await;
     let Some(response) = response.ok().filter(|response| response.status().is_success()) else { return };
     let print = |line: &[u8]| output::line(format!("{container} | {}", String::from_utf8_lossy(line).trim_end()));
-    let (mut body, mut line) = (response.into_body(), Vec::new());
+    let mut body = response.into_body();
+    let mut line = Vec::new();
     while let Some(Ok(frame)) = body.frame().await {
         for piece in frame.data_ref().into_iter().flat_map(|data| data.split_inclusive(|byte| *byte == b'\n')) {
             line.extend_from_slice(piece);

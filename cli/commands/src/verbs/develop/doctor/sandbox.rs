@@ -54,7 +54,8 @@ impl Cluster {
     pub(super) async fn start(&mut self) -> anyhow::Result<Sandbox<'_>> {
         let private = std::fs::Permissions::from_mode(0o700);
         let directory = tempfile::Builder::new().prefix("dhow-doctor-").permissions(private).tempdir()?;
-        let (directory, ip) = (self.directory.insert(directory).path(), Ipv4Addr::LOCALHOST);
+        let directory = self.directory.insert(directory).path();
+        let ip = Ipv4Addr::LOCALHOST;
         let kubeconfig = directory.join("kubeconfig");
         let config = dhow_server::Config::new(server::state_dir(directory), (ip, 0).into());
         let server = self.server.insert(server::start(config, &kubeconfig).await?);
@@ -169,7 +170,8 @@ impl Sandbox<'_> {
             self.look(run, &mut seen).await?;
         }
         for status in container_statuses(&seen.pod).filter(|status| status["state"]["waiting"].is_null()) {
-            let (pod, name) = (meta::name(&run.pod), meta::text(status, "name"));
+            let pod = meta::name(&run.pod);
+            let name = meta::text(status, "name");
             let path = format!("{PODS}/{pod}/log?container={name}&tailLines={OUTPUT_LINES_MAX}");
             // A container that could not start has no log.
             let log = self.session.client.text(http::Method::GET, &path, None).await.unwrap_or_default();
@@ -182,7 +184,8 @@ impl Sandbox<'_> {
     }
 
     async fn look(&self, run: &Run, seen: &mut Observation) -> anyhow::Result<()> {
-        let (name, (switch, engine)) = (meta::name(&run.pod), self.node.parts());
+        let name = meta::name(&run.pod);
+        let (switch, engine) = self.node.parts();
         seen.pod = self.session.client.get(&format!("{PODS}/{name}")).await?;
         let sockets = switch.pod(&Uid::new(meta::uid(&seen.pod))).map(|net| net.listeners()).unwrap_or_default();
         seen.listeners = sockets.into_iter().filter(|(proto, _)| *proto == Proto::Tcp).map(|it| it.1).collect();

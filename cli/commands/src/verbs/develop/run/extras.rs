@@ -89,7 +89,8 @@ impl Args {
 
     /// Prints the objects of a dry run.
     pub(super) fn print(&self, application: &Application) -> anyhow::Result<()> {
-        let (extras, service) = (self.extras(), application.service());
+        let extras = self.extras();
+        let service = application.service();
         let ingress = extras.ingress(&service, None)?;
         let mut objects = extras.claims();
         objects.extend([extras.deployment(application), service].into_iter().chain(ingress));
@@ -202,7 +203,8 @@ pub(super) async fn print_hosts(session: &Session, name: &str, extras: &Extras) 
         return Ok(());
     };
     let port = address["ports"][0]["port"].as_u64().filter(|port| *port != 80).map(|port| format!(":{port}"));
-    let (port, ip) = (port.unwrap_or_default(), address["ip"].as_str().unwrap_or_default());
+    let port = port.unwrap_or_default();
+    let ip = address["ip"].as_str().unwrap_or_default();
     for host in &extras.hosts {
         output::line(format!("ingress: http://{host}{port}, if that name resolves to {ip}"));
     }

@@ -52,7 +52,8 @@ fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)>
     if plural == "deployments" {
         return of_deployment(object, name);
     }
-    let (kind, number) = (plural.trim_end_matches('s'), |path: &str| meta::int(object, path).unwrap_or(0));
+    let kind = plural.trim_end_matches('s');
+    let number = |path: &str| meta::int(object, path).unwrap_or(0);
     if meta::text(object, "spec.updateStrategy.type") == "OnDelete" {
         bail!("{kind} \"{name}\" has no rollout: with the strategy OnDelete, a Pod is updated when you delete it");
     }
@@ -75,7 +76,8 @@ fn of(plural: &str, object: &Tree, name: &str) -> anyhow::Result<(bool, String)>
     } else if let Some(Status { phase, message, nodes, updated, offline, record, .. }) =
         Status::of(object).filter(is_decisive)
     {
-        let (is_stable, done) = (record.stable() == Some(record.revision.as_str()), updated + offline);
+        let is_stable = record.stable() == Some(record.revision.as_str());
+        let done = updated + offline;
         match phase {
             Phase::Halted => {
                 bail!("the rollout of {kind} \"{name}\" has halted: {message}\nhint: see `dhow fleet status`")
@@ -115,8 +117,9 @@ fn of_deployment(deployment: &Tree, name: &str) -> anyhow::Result<(bool, String)
         bail!("deployment \"{name}\" exceeded its progress deadline");
     }
     let wanted = deployment["spec"]["replicas"].as_i64().unwrap_or(1);
-    let (all, updated, available) =
-        (number(&status["replicas"]), number(&status["updatedReplicas"]), number(&status["availableReplicas"]));
+    let all = number(&status["replicas"]);
+    let updated = number(&status["updatedReplicas"]);
+    let available = number(&status["availableReplicas"]);
     let waiting = |what: String| Ok((false, format!("Waiting for deployment \"{name}\" rollout to finish: {what}...")));
     if updated < wanted {
         return waiting(format!("{updated} out of {wanted} new replicas have been updated"));

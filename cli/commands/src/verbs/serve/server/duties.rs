@@ -56,7 +56,8 @@ pub(super) async fn store_options(server: &Server, options: Option<&str>) {
     let name = format!("{}{}", dhow_server::OPTIONS_PREFIX, server.name());
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {crate::paths::CONFIG: options}});
     let store = async || {
-        let (client, path) = (Admin::of(server)?.client, format!("{CONFIG_MAPS}/{name}"));
+        let client = Admin::of(server)?.client;
+        let path = format!("{CONFIG_MAPS}/{name}");
         match (client.get(&path).await, options) {
             (Err(error), None) if error.is(404) => return anyhow::Ok(()),
             (Err(error), _) if error.is(404) => client.create(CONFIG_MAPS, &map).await?,
@@ -86,7 +87,8 @@ pub(super) async fn run(server: &Server, tokens: &tokens::TokenArgs, mut chart: 
             sleep(RETRY).await;
         }
         let round = async {
-            let (admin, given) = (Admin::of(server)?, tokens.read()?);
+            let admin = Admin::of(server)?;
+            let given = tokens.read()?;
             match &mut chart {
                 Some(chart) => chart.publish(&admin, given).await,
                 None => given.store(&admin.client).await,

@@ -35,7 +35,8 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         conditions.iter().find(|condition| meta::text(condition, "type") == ty)
     };
     let is_issued = !meta::text(&tree, "status.certificate").is_empty();
-    let (approved, over) = (decided("Approved"), decided("Denied").or_else(|| decided("Failed")));
+    let approved = decided("Approved");
+    let over = decided("Denied").or_else(|| decided("Failed"));
     let signer = meta::text(&tree, "spec.signerName");
     if approved.is_some() && over.is_none() && !is_issued && CLUSTER_SIGNERS.contains(&signer) {
         plan.write(Write::SignCertificate { tree });

@@ -88,7 +88,8 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         plan.writes.extend(own_record.map(|record| delete(record, Propagation::Background).into()));
         return plan;
     };
-    let (asker, secret) = (wanted.asker, &key.name);
+    let asker = wanted.asker;
+    let secret = &key.name;
     let failed = |reason, why: &str| {
         Note::warning(asker, reason, format!("cannot issue a certificate for Secret `{secret}`: {why}"))
     };

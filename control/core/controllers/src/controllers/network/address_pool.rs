@@ -43,7 +43,8 @@ impl Range {
         }
         let network: Cidr = text.trim().parse().ok()?;
         let bits = if network.first().is_ipv6() { 128 } else { 32 } - u32::from(network.prefix());
-        let (first, size) = (number(network.first()), u128::MAX.checked_shr(128 - bits).unwrap_or(0));
+        let first = number(network.first());
+        let size = u128::MAX.checked_shr(128 - bits).unwrap_or(0);
         let for_all = u128::from(network.first().is_ipv4());
         let all = Self { first, last: first + size };
         Some(if size > 2 { Self { first: first + 1, last: all.last - for_all } } else { all })
@@ -121,7 +122,8 @@ impl Pool {
         let count = |all: &BTreeSet<IpAddr>| all.iter().filter(|ip| ip.is_ipv6() == is_ipv6 && self.has(**ip)).count();
         let ranges = self.ranges.iter().filter(|range| range.is_ipv6() == is_ipv6);
         let size: usize = ranges.map(|range| (range.last - range.first).min(POOL_MAX as u128) as usize + 1).sum();
-        let (held, free) = (count(held), size.min(POOL_MAX).saturating_sub(count(&self.used)));
+        let held = count(held);
+        let free = size.min(POOL_MAX).saturating_sub(count(&self.used));
         held == 0 || held < (held + free) * 3 / 4
     }
 
@@ -230,7 +232,8 @@ mod tests {
 
     #[test]
     fn a_service_gets_an_address_of_each_family() {
-        let (v4, v6) = (false, true);
+        let v4 = false;
+        let v6 = true;
         let both = ["192.0.2.1-192.0.2.2", "2001:db8::1-2001:db8::2"];
         let used = ["192.0.2.1", "2001:db8::1"];
         for (pool, families, asked, current, expected, faults) in [

@@ -141,7 +141,8 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     }
     let present = slices::present(ctx.cache, &service.object, NAME);
     let annotations = annotations(ctx.cache, service, &present);
-    let (mut writes, mut size) = (Vec::new(), 0);
+    let mut writes = Vec::new();
+    let mut size = 0;
     for family in FAMILIES {
         let is_of_it = |slice: &&&Arc<Object>| slice.part("addressType").as_str() == Some(family);
         let present: Vec<&Arc<Object>> = present.iter().filter(is_of_it).copied().collect();
@@ -191,7 +192,8 @@ fn wanted(cache: &Cache, service: &Service, family: &str) -> BTreeMap<String, Gr
 }
 
 fn endpoint(cache: &Cache, service: &Service, pod: &Pod, ip: &str) -> Tree {
-    let (serving, terminating) = (pod.serves(), pod.deleting());
+    let serving = pod.serves();
+    let terminating = pod.deleting();
     let ready = service.publish_not_ready || (serving && !terminating);
     let mut tree = json!({
         "addresses": [ip],

@@ -111,8 +111,10 @@ struct Mirrored {
 }
 
 fn mirrored(endpoints: &Tree) -> Mirrored {
-    let (mut four, mut six) = (BTreeMap::new(), BTreeMap::new());
-    let (mut size, mut skipped) = (0, 0);
+    let mut four = BTreeMap::new();
+    let mut six = BTreeMap::new();
+    let mut size = 0;
+    let mut skipped = 0;
     for subset in meta::list(endpoints, "subsets") {
         let ports: Vec<Tree> = meta::list(subset, "ports").iter().map(port).collect();
         let text = ports_text(&ports);

@@ -57,7 +57,8 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     let class = Kind::GatewayClass.stored();
     let is_defined = cache.kinds().by_group_resource(&class).is_some();
     if is_defined && cache.object(&Key::new(class.as_str(), "", CLASS)).is_none() {
-        let (api_version, spec) = (format!("{GROUP}/v1"), json!({"controllerName": GATEWAY_CONTROLLER}));
+        let api_version = format!("{GROUP}/v1");
+        let spec = json!({"controllerName": GATEWAY_CONTROLLER});
         let tree =
             json!({"apiVersion": api_version, "kind": "GatewayClass", "metadata": {"name": CLASS}, "spec": spec});
         plan.write(Write::Create { tree });

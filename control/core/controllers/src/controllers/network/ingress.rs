@@ -102,7 +102,8 @@ pub(crate) fn warnings(cache: &Cache, classes: &IngressClasses, ingress: &Ingres
 
 /// Charges an Ingress to the budget of its namespace after the older ones, as the nodes do.
 fn charge(cache: &Cache, classes: &IngressClasses, ingress: &Ingress) -> Result<(), Problem> {
-    let (own, namespace) = (&ingress.routes, &*ingress.object.key.namespace);
+    let own = &ingress.routes;
+    let namespace = &*ingress.object.key.namespace;
     if (cache.ingresses.cost_beside(&own.name) + own.cost).check().is_ok() {
         return Ok(());
     }

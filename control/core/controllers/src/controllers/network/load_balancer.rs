@@ -50,7 +50,8 @@ struct Applicant<'a> {
 
 fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     let mut plan = Plan { cost_us: ports::cost_us(ctx.cache), ..Plan::default() };
-    let (verdicts, has_pool) = (Verdicts::new(ctx.cache), !ctx.config.load_balancer_pool.is_empty());
+    let verdicts = Verdicts::new(ctx.cache);
+    let has_pool = !ctx.config.load_balancer_pool.is_empty();
     let denied = |service: &Service| {
         // A load balancer with an address from a pool does not depend on the nodes' ports.
         let mut needed = service.claims.iter().filter(|claim| !has_pool || claim.usage != Usage::LoadBalancer);
@@ -65,7 +66,8 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
             services.push(Applicant::of(service));
             continue;
         }
-        let (was_balanced, denied) = (!service.is_balanced && has_status(&service.object), denied(service));
+        let was_balanced = !service.is_balanced && has_status(&service.object);
+        let denied = denied(service);
         if service.object.index.deleting {
             kept.extend(own(&service.object.tree()));
         } else if was_balanced || denied.is_some() || ports::is_waiting(service) {
@@ -172,7 +174,8 @@ fn nodes(entries: &[Entry<'_>], service: &Applicant<'_>, verdicts: &Verdicts<'_>
         .filter(|claim| verdicts.is_denied_everywhere(claim))
         .map(|claim| (claim.at.port, claim.at.proto))
         .collect();
-    let (mut good, mut bad) = (BTreeMap::new(), BTreeMap::new());
+    let mut good = BTreeMap::new();
+    let mut bad = BTreeMap::new();
     for node in entries {
         let real = |(number, proto): &(u16, Proto)| {
             let is_taken = taken.contains(&(*number, *proto));

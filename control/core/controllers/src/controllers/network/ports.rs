@@ -54,7 +54,8 @@ pub(super) struct Verdicts<'a> {
 
 impl<'a> Verdicts<'a> {
     pub(super) fn new(cache: &'a Cache) -> Self {
-        let (mut table, mut gateways) = (of_services(cache), Gateways::default());
+        let mut table = of_services(cache);
+        let mut gateways = Gateways::default();
         for kind in [Kind::GatewayClass, Kind::Gateway, Kind::ListenerSet] {
             for object in cache.everywhere_of(&kind.stored()) {
                 gateways.put(kind, &object.without(&["metadata.managedFields", "status.listeners"]));

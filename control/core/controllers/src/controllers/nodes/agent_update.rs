@@ -58,7 +58,8 @@ fn reconcile(ctx: &Ctx<'_>, _: &Key) -> Plan {
     plan.cost_us = nodes.len() as u64 * NODE_COST_US;
     for (update, tree) in &updates {
         let selector = agents::node_selector(tree);
-        let (mut own, mut taken) = (Vec::new(), BTreeMap::<&str, usize>::new());
+        let mut own = Vec::new();
+        let mut taken = BTreeMap::<&str, usize>::new();
         for (node, owner) in nodes.iter_mut().filter(|(node, _)| selector.matches_labels(&node.object.index.labels)) {
             if let Some(owner) = *owner {
                 *taken.entry(owner).or_default() += 1;

@@ -225,8 +225,10 @@ mod tests {
 
     #[test]
     fn a_consumer_leaves_only_if_another_is_ready_or_none_is_wanted() {
-        let (deployment, stateful) = ("deployments.apps", "statefulsets.apps");
-        let (daemon, job) = ("daemonsets.apps", "jobs.batch");
+        let deployment = "deployments.apps";
+        let stateful = "statefulsets.apps";
+        let daemon = "daemonsets.apps";
+        let job = "jobs.batch";
         let replicas = |count: i64| json!({"spec": {"replicas": count}});
         let recreate = json!({"spec": {"replicas": 1, "strategy": {"type": "Recreate"}}});
         let deleted = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});

@@ -99,7 +99,8 @@ fn release_unstarted(ctx: &Ctx<'_>, node: &Node, plan: &mut Plan) {
         if plan.writes.len() >= BURST_MAX {
             return plan.again_in(1);
         }
-        let (reason, message) = ("NodeOffline", "The node went offline before it reported this Pod");
+        let reason = "NodeOffline";
+        let message = "The node went offline before it reported this Pod";
         plan.write_noted(disrupt(&pod.object, None, reason, message), Note::warning(&pod.object, reason, message));
     }
 }

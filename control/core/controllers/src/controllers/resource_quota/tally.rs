@@ -37,7 +37,8 @@ impl Tally {
     pub(super) fn updated(&self, cache: &Cache, quota: &Quota, tree: &Tree, now: Time) -> Self {
         let mut new = Self { spec: tree["spec"].clone(), ..Self::default() };
         let known: &[Entry] = if self.spec == new.spec { &self.entries } else { &[] };
-        let (mut known, mut spent_us) = (known.iter().peekable(), 0);
+        let mut known = known.iter().peekable();
+        let mut spent_us = 0;
         for object in quota.resources.iter().flat_map(|resource| cache.all_of(resource, &quota.object.key.namespace)) {
             while known.next_if(|entry| entry.key < object.key).is_some() {}
             if let Some(entry) = known.next_if(|entry| entry.is_valid(object, now)) {
@@ -69,7 +70,8 @@ impl Tally {
 
 impl Entry {
     fn read(quota: &Tree, object: &Object, previous: Option<&Self>, now: Time) -> Self {
-        let (resource, tree) = (&*object.key.resource, object.tree());
+        let resource = &*object.key.resource;
+        let tree = object.tree();
         let usage =
             if quota::counts(quota, resource, &tree) { quota::usage(resource, &tree, now) } else { Usage::new() };
         let same = previous.filter(|previous| *previous.usage == usage);
@@ -93,7 +95,8 @@ mod tests {
     use serde_json::json;
 
     fn put(cache: &mut Cache, resource: &str, name: &str, revision: u64, tree: &Tree) -> Key {
-        let (key, revision) = (Key::new(resource, "n", name), Revision(revision));
+        let key = Key::new(resource, "n", name);
+        let revision = Revision(revision);
         let last = Arc::new(Object::restore(key.clone(), revision, tree.to_string().into()).unwrap());
         cache.apply(Time::default(), &Change { revision, key: key.clone(), old: None, new: Some(last.clone()), last });
         key
@@ -101,7 +104,8 @@ mod tests {
 
     #[test]
     fn a_count_takes_several_runs_and_a_recount_one() {
-        let (mut cache, tree) = (Cache::default(), json!({"metadata": {}, "spec": {"hard": {"pods": "9"}}}));
+        let mut cache = Cache::default();
+        let tree = json!({"metadata": {}, "spec": {"hard": {"pods": "9"}}});
         let key = put(&mut cache, "resourcequotas", "q", 1, &tree);
         let mut pod = json!({"metadata": {"annotations": {"a": "x".repeat(250_000)}}, "spec": {}});
         for name in ["a", "b", "c", "d", "e"] {

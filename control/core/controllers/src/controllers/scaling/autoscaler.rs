@@ -119,7 +119,8 @@ impl Round<'_> {
     }
 
     fn scale(mut self, target: &Target<'_>) -> Plan {
-        let (current, now) = (target.wanted, self.ctx.now);
+        let current = target.wanted;
+        let now = self.ctx.now;
         let Autoscaler { min, max, .. } = *self.scaler;
         let message = "the HPA controller was able to get the target's current scale";
         self.say("AbleToScale", ConditionStatus::True, "SucceededGetScale", message);
@@ -175,9 +176,11 @@ impl Round<'_> {
     }
 
     fn resize(&mut self, target: &Target<'_>, desired_replicas: DesiredReplicas) {
-        let (from, DesiredReplicas { replicas, reason }) = (target.wanted, desired_replicas);
+        let from = target.wanted;
+        let DesiredReplicas { replicas, reason } = desired_replicas;
         let about = &self.scaler.object;
-        let (key, message) = (&target.object.key, format!("New size: {replicas}; reason: {reason}"));
+        let key = &target.object.key;
+        let message = format!("New size: {replicas}; reason: {reason}");
         self.plan.writes.push(Planned {
             write: Write::Scale {
                 resource: Arc::clone(&key.resource),
@@ -213,7 +216,8 @@ impl Round<'_> {
     }
 
     fn follow_metrics(&mut self, target: &Target<'_>) -> Result<Followed, Pause> {
-        let (ctx, scaler) = (self.ctx, self.scaler);
+        let ctx = self.ctx;
+        let scaler = self.scaler;
         let selector = target.selector.to_string();
         if selector.is_empty() {
             self.warn("SelectorRequired", "selector is required".to_owned());
@@ -228,7 +232,8 @@ impl Round<'_> {
             self.warn("AmbiguousSelector", why.clone());
             return Err(self.stop("AmbiguousSelector", why.clone(), &why, Vec::new()));
         }
-        let (current, namespace) = (target.wanted, &*scaler.object.key.namespace);
+        let current = target.wanted;
+        let namespace = &*scaler.object.key.namespace;
         // A target that sleeps has no pods that could use anything.
         let of_pods = |metric: &Metric| matches!(metric.source, Source::Resource { .. } | Source::Pods(_));
         let metrics: Vec<&Metric> = scaler.metrics.iter().filter(|metric| current > 0 || !of_pods(metric)).collect();
@@ -241,7 +246,8 @@ impl Round<'_> {
             );
             return Ok(Followed { desired_replicas: None, shown: Vec::new() });
         }
-        let (since, mut answers) = (ctx.now - FRESH_MS, Vec::new());
+        let since = ctx.now - FRESH_MS;
+        let mut answers = Vec::new();
         for metric in &metrics {
             let question = measures::question(metric, namespace, &selector);
             match ctx.metrics.answer(&question, since) {
@@ -253,7 +259,9 @@ impl Round<'_> {
             return Err(Pause::Asked);
         }
         let target_pods = self.target_pods(target, &pods);
-        let (mut best, mut shown, mut faults) = (None, Vec::new(), Vec::new());
+        let mut best = None;
+        let mut shown = Vec::new();
+        let mut faults = Vec::new();
         for (metric, answer) in &answers {
             match measures::judge(metric, namespace, &target_pods, answer) {
                 Ok(proposal) => {
@@ -279,7 +287,8 @@ impl Round<'_> {
             }
             (_, Some(Fault { reason, message, summary })) => {
                 let message = format!("the HPA was unable to compute the replica count: {message}");
-                let (invalid, all) = (faults.len(), metrics.len());
+                let invalid = faults.len();
+                let all = metrics.len();
                 let sum = format!("invalid metrics ({invalid} invalid out of {all}), first error is: {summary}");
                 Err(self.stop(reason, message, &sum, shown))
             }
@@ -289,7 +298,8 @@ impl Round<'_> {
 
     fn target_pods<'b>(&self, target: &Target<'_>, pods: &[&'b Arc<Pod>]) -> TargetPods<'b> {
         let behavior = self.scaler.behavior.as_ref();
-        let (down, up) = (behavior.and_then(|it| it.down.tolerance), behavior.and_then(|it| it.up.tolerance));
+        let down = behavior.and_then(|it| it.down.tolerance);
+        let up = behavior.and_then(|it| it.up.tolerance);
         TargetPods {
             members: pods.iter().map(|pod| TargetPods::member(pod)).collect(),
             now: self.ctx.now,

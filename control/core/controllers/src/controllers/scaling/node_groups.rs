@@ -94,7 +94,8 @@ fn is_disturbed(cache: &Cache) -> bool {
 impl Round<'_> {
     /// Keeps each group above its minimum, and gives up nodes that have not come.
     fn keep_limits(&mut self) {
-        let (cache, now) = (self.ctx.cache, self.ctx.now);
+        let cache = self.ctx.cache;
+        let now = self.ctx.now;
         let known: Vec<Key> = self.groups.iter().map(|group| group.object.key.clone()).collect();
         self.memory.groups.retain(|key, _| known.contains(key));
         for group in &mut self.groups {

@@ -178,7 +178,8 @@ fn requests(container: &Tree, needs: &Needs, of: Of) -> Option<Tree> {
         Quantity::parse(text).ok().map(|amount| amount.milli() as f64)
     };
     let mut wanted = *needs;
-    let (mut now, mut is_fixed) = ([0.0; 2], true);
+    let mut now = [0.0; 2];
+    let mut is_fixed = true;
     for (at, (name, unit)) in [("cpu", 1.0), ("memory", 1000.0)].into_iter().enumerate() {
         wanted[at] = amount("limits", name).map_or(wanted[at], |limit| wanted[at].min(limit / unit));
         now[at] = amount("requests", name).unwrap_or(0.0) / unit;

@@ -148,7 +148,8 @@ fn promote(survey: &Survey<'_>, node: &NodeName, plan: &mut Plan) {
 }
 
 fn step_note(survey: &Survey<'_>, step: &Step) -> Note {
-    let (subject, primary) = (survey.subject(), &survey.record.primary);
+    let subject = survey.subject();
+    let primary = &survey.record.primary;
     match step {
         Step::FailOver(node) => {
             Note::warning(subject, "FailedOver", format!("The copy on node {node} takes over from node {primary}"))

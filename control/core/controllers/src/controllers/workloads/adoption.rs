@@ -42,7 +42,8 @@ pub(super) struct Claimed<'a> {
 /// The pods that `owner` controls. Adopts and releases nothing while the owner is being deleted.
 pub(super) fn claim_pods<'a, T: Controls>(ctx: &Ctx<'a>, owner: &T) -> Claimed<'a> {
     let object = owner.object();
-    let (uid, namespace) = (&object.index.uid, &object.key.namespace);
+    let uid = &object.index.uid;
+    let namespace = &object.key.namespace;
     let pods: Vec<&Arc<Pod>> = ctx.cache.pods_of(uid).filter(|pod| pod.object.key.namespace == *namespace).collect();
     let mut writes = Vec::new();
     if !object.index.deleting {

@@ -73,7 +73,8 @@ pub(super) fn review(pods: &[&Arc<Pod>], allowance: impl FnOnce() -> Option<Allo
         return;
     }
     plan.again_in(REVIEW_MS);
-    let (allowance, room) = (allowance(), BURST_MAX.saturating_sub(plan.writes.len()));
+    let allowance = allowance();
+    let room = BURST_MAX.saturating_sub(plan.writes.len());
     for pod in waiting.filter(|pod| !allowance.is_some_and(|it| it.lasts(pod.created, now))).take(room) {
         let mut tree = pod.object.tree();
         meta::map_of(&mut tree["metadata"]["annotations"]).remove(MAY_WAIT);

@@ -84,7 +84,8 @@ fn update_status(ctx: &Ctx<'_>, cron: &CronJob, jobs: &[&Arc<Job>], tree: &mut T
         }
     }
     let stored_success = meta::time(tree, "status.lastSuccessfulTime");
-    let (mut scheduled, mut succeeded) = (cron.last_schedule, stored_success);
+    let mut scheduled = cron.last_schedule;
+    let mut succeeded = stored_success;
     // A time from a wrong clock would hold up the schedule until it has come.
     let is_past = |at: &Time| at.ms_since(now) <= SKEW_MAX_MS;
     if let Some(future) = Some(scheduled.unwrap_or(cron.created)).filter(|at| !is_past(at)) {
@@ -232,7 +233,8 @@ fn due(cron: &CronJob, schedule: &Schedule, zone: &Zone, now: Time) -> Due {
     let intervals = now.ms_since(first) / interval_ms;
     let missed = intervals + 1;
     // There may be very many. The last one is looked for from shortly before now, then from further and further back.
-    let (mut last, mut back) = (first, 1);
+    let mut last = first;
+    let mut back = 1;
     while back < intervals {
         let from = first + interval_ms * (intervals - back);
         if let Some(next) = schedule.next(from, zone).filter(|next| *next <= now) {
@@ -273,7 +275,8 @@ mod tests {
             let key = Key::new(resource::CRON_JOBS, "d", "c");
             let object = Object::restore(key.clone(), Revision(1), Bytes::from(tree.to_string())).unwrap();
             let mut cache = Cache::default();
-            let (new, last) = (Some(Arc::new(object.clone())), Arc::new(object));
+            let new = Some(Arc::new(object.clone()));
+            let last = Arc::new(object);
             cache.apply(at(now), &dhow_state::Change { revision: Revision(1), key: key.clone(), old: None, new, last });
             let cron = cache.get::<CronJob>(&key).unwrap();
             let found = due(cron, &Schedule::parse(schedule).unwrap(), &Zone::utc(), at(now));

@@ -245,7 +245,9 @@ impl<'a> Round<'a> {
             && set.max_surge(desired) == 0
             && meta::annotation(&set.object.metadata(), PREFETCH) != Some("false");
         let images = prefetch::images(&template["spec"]);
-        let (revision, marks, revisions) = (hash.to_owned(), BTreeMap::new(), BTreeMap::new());
+        let revision = hash.to_owned();
+        let marks = BTreeMap::new();
+        let revisions = BTreeMap::new();
         Self {
             ctx,
             set,
@@ -278,7 +280,8 @@ impl<'a> Round<'a> {
         let others: BTreeSet<&str> = status.releases_in_use().collect();
         let known: Vec<_> = names.chain(others).filter_map(|name| Some((name, choosers.get(name)?))).collect();
         for (node, pod) in self.spots.iter().flat_map(|spot| spot.pods.iter().copied().map(|pod| (spot.name, pod))) {
-            let (uid, hash) = (pod.object.index.uid.as_str(), pod.label(REVISION_HASH).unwrap_or_default());
+            let uid = pod.object.index.uid.as_str();
+            let hash = pod.label(REVISION_HASH).unwrap_or_default();
             let mark = self.mark_of(pod, node, choosers);
             let found = known.iter().filter(|(_, chooser)| chooser.hash == hash).find(|(name, chooser)| {
                 // A Pod that is replaced at once needs no wave.

@@ -175,7 +175,8 @@ mod tests {
             json!({"phase": "Running", "conditions":
                 [{"type": "Ready", "status": "True", "lastTransitionTime": since}]})
         };
-        let (on, none) = (json!({"nodeName": "n1"}), json!({}));
+        let on = json!({"nodeName": "n1"});
+        let none = json!({});
         let other = json!({"nodeName": "n2"});
         let cheap = json!({"controller.kubernetes.io/pod-deletion-cost": "-5"});
         let restarted = json!({"phase": "Running", "containerStatuses": [{"restartCount": 3}], "conditions":

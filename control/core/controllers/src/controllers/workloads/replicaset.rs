@@ -124,7 +124,8 @@ struct Own<'a> {
 /// The pods that a set controls. In one walk: there may be thousands, and
 /// to look at one is to fetch it from memory.
 fn pods_of<'a>(ctx: &Ctx<'a>, set: &ReplicaSet, wanted: usize) -> Own<'a> {
-    let (mut own, mut returning) = (Own::default(), Vec::new());
+    let mut own = Own::default();
+    let mut returning = Vec::new();
     let absent = Absent::of(ctx, set);
     // Most pods share the one copy of their labels.
     let mut selected = None;
@@ -176,7 +177,8 @@ fn create(ctx: &Ctx<'_>, set: &ReplicaSet, missing: usize, plan: &mut Plan) {
 }
 
 fn shrink(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], surplus: usize, plan: &mut Plan) {
-    let (absent, surplus) = (Absent::of(ctx, set), surplus.min(burst(pods)));
+    let absent = Absent::of(ctx, set);
+    let surplus = surplus.min(burst(pods));
     let is_back = |pod: &&Arc<Pod>| absent.standing(pod) == Presence::Back;
     let (back, others): (Vec<&Arc<Pod>>, Vec<&Arc<Pod>>) = pods.iter().copied().partition(is_back);
     let mut victims = pods::least_needed(ctx.now, &others, surplus);
@@ -185,9 +187,11 @@ fn shrink(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], surplus: usize, p
 }
 
 fn write_status(ctx: &Ctx<'_>, set: &ReplicaSet, pods: &[&Arc<Pod>], terminating: Option<i64>, plan: &mut Plan) {
-    let (tree, template) = (set.object.only("status"), set.object.part("spec.template.metadata"));
+    let tree = set.object.only("status");
+    let template = set.object.part("spec.template.metadata");
     let count = |test: &dyn Fn(&Pod) -> bool| i64::try_from(pods.iter().filter(|pod| test(pod)).count()).unwrap_or(0);
-    let (replicas, failure) = (count(&|_| true), failure(ctx, &tree));
+    let replicas = count(&|_| true);
+    let failure = failure(ctx, &tree);
     let available = count(&|pod| pod.available(set.min_ready_s, ctx.now));
     let labels: Vec<(&str, &str)> = meta::texts(&template, "labels").collect();
     let counts = Counts {

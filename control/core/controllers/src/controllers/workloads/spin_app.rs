@@ -124,7 +124,8 @@ fn wanted(
         return Err(Refusal { reason: "UnsupportedField", message: unsupported.join("; ") });
     }
     if let Some(foreign) = current.iter().flatten().find(|object| !is_controlled(object, app)) {
-        let (kind, name) = (meta::kind(foreign), meta::name(foreign));
+        let kind = meta::kind(foreign);
+        let name = meta::name(foreign);
         let message =
             format!("the {kind} `{name}` exists and does not belong to this SpinApp: delete it, or rename the app");
         return Err(Refusal { reason: "NameConflict", message });

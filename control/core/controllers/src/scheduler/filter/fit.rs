@@ -5,7 +5,9 @@ use crate::scheduler::account::NodeInfo;
 use std::collections::BTreeMap;
 
 pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reason>) {
-    let (asked, has, used) = (&case.needs.requests, node.outline, node.used);
+    let asked = &case.needs.requests;
+    let has = node.outline;
+    let used = node.used;
     if node.pods >= has.pods_max {
         reasons.push("Too many pods".into());
     }

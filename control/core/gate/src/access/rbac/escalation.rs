@@ -80,7 +80,8 @@ impl Search<'_> {
             let held = self.narrow(held, "nonResourceURLs", url, has_url)?;
             for verb in meta::strings(rule, "verbs") {
                 if self.narrow(&held, "verbs", verb, |rule, verb| has(rule, "verbs", verb))?.is_empty() {
-                    let (method, target) = (verb.to_owned(), Target::Path(url.to_owned()));
+                    let method = verb.to_owned();
+                    let target = Target::Path(url.to_owned());
                     let line = format!("{{NonResourceURLs:[{:?}], Verbs:[{:?}]}}", shown(url), shown(verb));
                     self.authorize(&RequestInfo { verb: Verb::named(verb), method, target }, line)?;
                 }

@@ -33,7 +33,8 @@ pub(super) fn label_namespace(attributes: &Attributes<'_>, new: &mut Tree, _: &m
 
 /// Says what the adoption of the defaults would refuse or limit, so that a dry run shows it.
 pub(super) fn preview(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<String>, ApiError> {
-    let (view, version) = (attributes.ctx.view, meta::label(new, DEFAULTS_LABEL));
+    let view = attributes.ctx.view;
+    let version = meta::label(new, DEFAULTS_LABEL);
     let is_adopted = version.is_some_and(|it| it != NO_DEFAULTS && defaults::of(view).as_deref() != Some(it));
     if meta::name(new) != HARDENED_NAMESPACE || !is_adopted {
         return Ok(Vec::new());
@@ -54,7 +55,8 @@ pub(super) fn preview(attributes: &Attributes<'_>, new: &Tree) -> Result<Vec<Str
         let unlimited =
             pods.iter().take(pod_security::PODS_MAX).filter(|pod| give_limits(&mut pod.only("spec"), false));
         if let [first, others @ ..] = &unlimited.collect::<Vec<_>>()[..] {
-            let (first, others) = (&first.key.name, others.len());
+            let first = &first.key.name;
+            let others = others.len();
             warnings.push(format!(
                 "pod {name}/{first} and {others} others of its namespace have no memory limit; their replacements get \
                  {MEMORY_LIMIT}"

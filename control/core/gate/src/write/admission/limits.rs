@@ -108,10 +108,12 @@ pub(crate) fn admit_resize(attributes: &Attributes<'_>, pod: &Tree) -> Result<Ve
     let is_resized = attributes.part == Part::Resize && attributes.old.is_some_and(|old| old["spec"] != pod["spec"]);
     let node = is_resized.then(|| attributes.ctx.view.get(&Key::new("nodes", "", meta::text(pod, "spec.nodeName"))));
     let Some(node) = node.flatten() else { return Ok(Vec::new()) };
-    let (requests, allocatable) = (quota::of_containers(pod, "requests"), amounts(&node.part("status"), "allocatable"));
+    let requests = quota::of_containers(pod, "requests");
+    let allocatable = amounts(&node.part("status"), "allocatable");
     let excess = |name: &str| {
         let number = if name == "cpu" { Quantity::milli } else { Quantity::value };
-        let (requested, allocatable) = (number(requests.get(name)?), number(allocatable.get(name)?));
+        let requested = number(requests.get(name)?);
+        let allocatable = number(allocatable.get(name)?);
         (requested > allocatable).then(|| format!("{name}, requested: {requested}, allocatable: {allocatable}"))
     };
     let faults: Vec<String> = ["cpu", "memory"].into_iter().filter_map(excess).collect();

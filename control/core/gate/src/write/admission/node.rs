@@ -16,7 +16,8 @@ use dhow_types::Rng;
 ///
 /// Returns what it gave a new Node.
 pub(crate) fn enroll(agent: &str, view: &dyn View, old: Option<&Tree>, new: &mut Tree) -> Tree {
-    let (enrollment, mut given) = (keys::enrollment(agent, view), Tree::Null);
+    let enrollment = keys::enrollment(agent, view);
+    let mut given = Tree::Null;
     let Some(old) = old else {
         enrollment.apply(new);
         enrollment.apply(&mut given);
@@ -40,7 +41,8 @@ pub(crate) fn enroll(agent: &str, view: &dyn View, old: Option<&Tree>, new: &mut
 /// Records when each new evicting taint was added. Tolerations count from that time, and clients do not set it.
 pub(crate) fn timestamp_taints(attributes: &Attributes<'_>, new: &mut Tree, _: &mut Rng) -> Result<(), ApiError> {
     const SINCE: &str = "timeAdded";
-    let (old, now) = (attributes.old.unwrap_or(&Tree::Null), attributes.ctx.now);
+    let old = attributes.old.unwrap_or(&Tree::Null);
+    let now = attributes.ctx.now;
     let Some(Tree::Array(taints)) = meta::at_mut(new, "spec.taints") else { return Ok(()) };
     for taint in taints {
         if meta::text(taint, "effect") != "NoExecute" || !meta::text(taint, SINCE).is_empty() {
@@ -67,6 +69,7 @@ pub(crate) fn restrict_ingress(attributes: &Attributes<'_>, new: &mut Tree, _: &
     }
     let mut tree = namespace.tree();
     meta::set_label(&mut tree, INGRESS_RESTRICTED_LABEL, "selected");
-    let (key, expect) = (namespace.key.clone(), Expect::At(namespace.revision));
+    let key = namespace.key.clone();
+    let expect = Expect::At(namespace.revision);
     Ok(vec![Op::Put { key, value: crate::write::encode(&tree)?, expect, expires: None }])
 }

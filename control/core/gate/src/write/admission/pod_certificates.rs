@@ -58,9 +58,11 @@ fn stub(request: &Tree) -> Result<SigningRequest, (&'static str, String)> {
 }
 
 fn check_subject(node: &str, request: &Tree, view: &dyn View) -> Result<(), String> {
-    let (namespace, spec) = (meta::namespace(request), |field: &str| meta::text(&request["spec"], field));
+    let namespace = meta::namespace(request);
+    let spec = |field: &str| meta::text(&request["spec"], field);
     let named = |resource: &str, namespace: &str, field: &str| {
-        let (name, uid) = (spec(&format!("{field}Name")), spec(&format!("{field}UID")));
+        let name = spec(&format!("{field}Name"));
+        let uid = spec(&format!("{field}UID"));
         let object = view.get(&Key::new(resource, namespace, name)).filter(|object| object.index.uid == uid);
         object.ok_or_else(|| format!("spec.{field}Name and spec.{field}UID name no existing object"))
     };
@@ -96,7 +98,8 @@ pub(in crate::write) fn check_status(write: &Attributes<'_>, stored: &Object, ne
 fn check_issued(request: &Tree, now: Time) -> Result<(), (&'static str, String)> {
     const CHAIN: &str = "status.certificateChain";
     let leaf = list_certificates(meta::text(request, CHAIN)).map_err(|why| (CHAIN, why))?.remove(0);
-    let (start, end) = (leaf.not_before, leaf.not_after);
+    let start = leaf.not_before;
+    let end = leaf.not_after;
     let lives = POD_CERTIFICATE_SECONDS_MIN..=meta::int(request, "spec.maxExpirationSeconds").unwrap_or_default();
     let time = |path| meta::time(request, path);
     let may_refresh = |at| (start + REFRESH_MARGIN_MS..=end - REFRESH_MARGIN_MS).contains(&at);

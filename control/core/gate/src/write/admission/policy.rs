@@ -36,7 +36,9 @@ pub(crate) fn admit_policy(attributes: &Attributes<'_>, tree: &Tree) -> Result<V
         && let Some(kind) = meta::at(tree, "spec.paramKind")
         && !may(attributes.ctx, Some(kind), Verb::Get, Name { namespace: "*", name: "*" })
     {
-        let (user, kind, version) = (asker(attributes.ctx), meta::text(kind, "kind"), meta::text(kind, "apiVersion"));
+        let user = asker(attributes.ctx);
+        let version = meta::text(kind, "apiVersion");
+        let kind = meta::text(kind, "kind");
         let words = format!(
             "user {user} must have \"get\" permission on all objects of the referenced paramKind (kind={kind}, \
              apiVersion={version})"
@@ -61,7 +63,8 @@ pub(crate) fn admit_binding(attributes: &Attributes<'_>, tree: &Tree) -> Result<
     let verb = if name.name.is_empty() { Verb::List } else { Verb::Get };
     let mut faults = Faults::new();
     if !may(attributes.ctx, meta::at(&policy, "spec.paramKind"), verb, name) {
-        let (user, verb) = (asker(attributes.ctx), verb.as_str());
+        let user = asker(attributes.ctx);
+        let verb = verb.as_str();
         let words = format!("user {user} does not have \"{verb}\" permission on the object referenced by paramRef");
         faults.push(Fault::forbidden("spec.paramRef", words));
     }
@@ -126,7 +129,8 @@ fn type_warnings(ctx: &Context<'_>, policy: &Tree) -> Vec<Tree> {
     for kind in checked_kinds(policy, &kinds) {
         let slash = if kind.group().is_empty() { "/" } else { "" };
         for (field, issues) in Policy::mismatches(policy, &type_of(ctx, kind), &params) {
-            let (version, name) = (kind.api_version(), kind.kind());
+            let version = kind.api_version();
+            let name = kind.kind();
             let text = format!("{slash}{version}, Kind={name}: compilation failed: {issues}\n");
             found.entry(field).or_default().push(text);
         }

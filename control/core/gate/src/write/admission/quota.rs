@@ -17,7 +17,8 @@ use std::collections::BTreeSet;
 
 /// Adds what the write needs to all quotas that count the object.
 pub(crate) fn charge(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) -> Result<Vec<Op>, ApiError> {
-    let (ctx, kind) = (attributes.ctx, attributes.kind);
+    let ctx = attributes.ctx;
+    let kind = attributes.kind;
     if !kind.namespaced() {
         return Ok(Vec::new());
     }
@@ -27,7 +28,8 @@ pub(crate) fn charge(attributes: &Attributes<'_>, tree: &mut Tree, _: &mut Rng) 
     }
     let resource = kind.resource();
     let usage = |tree: &Tree| quota::usage(&resource, tree, ctx.now);
-    let (new, old) = (usage(tree), attributes.old.map(usage).unwrap_or_default());
+    let new = usage(tree);
+    let old = attributes.old.map(usage).unwrap_or_default();
     let mut ops = Vec::new();
     for object in quotas {
         let quota = object.tree();
@@ -100,7 +102,9 @@ fn add(attributes: &Attributes<'_>, quota: &Tree, tree: &Tree, more: &Usage) -> 
         let lines = exceeded.iter().map(|name| format!("{name}={}", amounts[name].to_canonical()));
         lines.collect::<Vec<_>>().join(",")
     };
-    let (requested, used, limited) = (show(&asked), show(&used), show(&hard));
+    let requested = show(&asked);
+    let used = show(&used);
+    let limited = show(&hard);
     Err(format!("exceeded quota: {name}, requested: {requested}, used: {used}, limited: {limited}"))
 }
 

@@ -16,7 +16,8 @@ pub(super) fn check(node: &str, view: &dyn View, old: Option<&Tree>, new: &Tree)
     if old.is_some() {
         return Ok(());
     }
-    let (namespace, object) = (meta::namespace(new), &new["involvedObject"]);
+    let namespace = meta::namespace(new);
+    let object = &new["involvedObject"];
     let [api_version, kind, name] = ["apiVersion", "kind", "name"].map(|field| meta::text(object, field));
     let get = |resource: &str| view.get(&Key::new(resource, namespace, name));
     let is_allowed = match (api_version.split('/').next().unwrap_or_default(), kind) {

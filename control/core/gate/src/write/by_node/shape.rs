@@ -141,7 +141,8 @@ impl<'a> Walk<'a> {
 
     fn typed(self, max: usize, lookup: Lookup, path: &Path<'_>, new: &mut [Tree], old: &[Tree]) -> Checked {
         let shape_of = |entry: &Tree| lookup(entry["type"].as_str().unwrap_or_default());
-        let (mut foreign, mut own) = (old.iter(), 0);
+        let mut foreign = old.iter();
+        let mut own = 0;
         let own_max = old.iter().filter(|entry| shape_of(entry).is_some()).count().max(max);
         for at in 0..new.len() {
             let Some(shape) = shape_of(&new[at]) else {

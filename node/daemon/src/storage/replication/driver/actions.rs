@@ -24,7 +24,8 @@ impl Driver {
     pub(super) async fn perform(&mut self, action: Out) -> Result<(), CopyError> {
         match action {
             Out::Store(stored) => {
-                let (settings, synced_at) = (self.context.settings.clone(), self.synced_at);
+                let settings = self.context.settings.clone();
+                let synced_at = self.synced_at;
                 let (dirty_boot, lineage) = self.state.take().map(|it| (it.dirty_boot, it.lineage)).unwrap_or_default();
                 self.state = Some(State { settings, stored: *stored, lineage, dirty_boot, synced_at });
                 self.save(|_| {}).await?;
@@ -86,7 +87,8 @@ impl Driver {
             Out::Flush(link) => links.get(link).into_iter().for_each(|(_, flush)| flush.notify_one()),
             Out::Disconnect(link) => links.remove(link).into_iter().for_each(|(task, _)| task.abort()),
             Out::Fence | Out::Unfence => {
-                let (volume, is_fenced) = (volume.clone(), *action == Out::Fence);
+                let volume = volume.clone();
+                let is_fenced = *action == Out::Fence;
                 if is_fenced {
                     tracing::warn!(
                         volume = self.context.settings.volume,
@@ -112,7 +114,9 @@ impl Driver {
         let Some(state) = &mut self.state else { return Ok(()) };
         state.synced_at = self.synced_at;
         change(state);
-        let (mut file, state, context) = (self.file.clone(), state.clone(), self.context.clone());
+        let mut file = self.file.clone();
+        let state = state.clone();
+        let context = self.context.clone();
         self.file = blocking(move || context.saving.time(|| file.write(&state)).map(|()| file)).await?;
         Ok(())
     }
@@ -128,9 +132,11 @@ impl Driver {
     }
 
     async fn lead(&mut self, is_proven: bool) -> Result<(), CopyError> {
-        let (context, record) = (self.context.clone(), self.member.record());
+        let context = self.context.clone();
+        let record = self.member.record();
         let (epoch, is_forced) = record.map_or((0, false), |record| (record.epoch, record.forced));
-        let (from, mut run) = (context.on_disk(super::Disk::keep_position).await?, 0);
+        let from = context.on_disk(super::Disk::keep_position).await?;
+        let mut run = 0;
         let is_known = ![Point::FOREIGN, Point::default()].contains(&from) && !is_forced && !context.settings.is_local;
         let is_resumed = std::mem::take(&mut self.was_whole) && is_known && context.paths.plain.exists();
         let resumed_at = is_resumed.then_some(Position { epoch: from.run, seq: from.seq });
@@ -156,7 +162,8 @@ impl Driver {
         let volume = self.context.on_disk(open).await?;
         self.set_fenced(&volume, true);
         self.context.gate.send_modify(|gate| gate.volume = Some(volume.clone()));
-        let (mut wanted, mut failure) = (volume.wanted(), volume.failure());
+        let mut wanted = volume.wanted();
+        let mut failure = volume.failure();
         wanted.mark_changed();
         failure.mark_changed();
         self.leading = Some(Leading {
@@ -207,10 +214,14 @@ impl Driver {
         let members = self.member.record().into_iter().flat_map(|record| &record.members);
         let others = members.filter(|node| **node != to && **node != self.context.storage.node).cloned().collect();
         let Some(Leading { volume, run, resumed_at, links, .. }) = &mut self.leading else { return };
-        let (flush, status) = (Arc::new(Notify::new()), Arc::new(LinkStatus::default()));
+        let flush = Arc::new(Notify::new());
+        let status = Arc::new(LinkStatus::default());
         self.context.status.links.lock().insert(to.clone(), Arc::downgrade(&status));
-        let (context, volume, inputs) = (self.context.clone(), volume.clone(), self.inputs.0.clone());
-        let (run, resumed_at) = (*run, *resumed_at);
+        let context = self.context.clone();
+        let volume = volume.clone();
+        let inputs = self.inputs.0.clone();
+        let run = *run;
+        let resumed_at = *resumed_at;
         let sender = Sender {
             context,
             volume,
@@ -249,8 +260,9 @@ impl Driver {
 
     fn accept(&mut self, id: StreamId, is_beside: bool) {
         let Some(stream) = self.offered.1.take() else { return };
-        let (disk, inputs, (replies, replied)) =
-            (self.context.disk.clone(), self.inputs.0.clone(), watch::channel(Reply::Ack(0)));
+        let disk = self.context.disk.clone();
+        let inputs = self.inputs.0.clone();
+        let (replies, replied) = watch::channel(Reply::Ack(0));
         self.lending.take().inspect(|task| task.abort());
         *disk.writer.lock() = Some(id);
         let receiver =

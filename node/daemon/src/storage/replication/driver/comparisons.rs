@@ -22,7 +22,8 @@ impl Driver {
 
     /// Lets a stream write if its primary covers the node's data. Otherwise returns the input that says so.
     pub(super) async fn judge(&mut self, offer: Offer) -> Result<Option<In>, CopyError> {
-        let (Offer { stream, lineage, own, is_beside, consent }, mut known) = (offer, self.lineage());
+        let Offer { stream, lineage, own, is_beside, consent } = offer;
+        let mut known = self.lineage();
         if self.receiving.as_ref().is_none_or(|receiving| receiving.id != stream) {
             return Ok(None);
         }
@@ -38,7 +39,8 @@ impl Driver {
     }
 
     pub(super) fn compare(&mut self, version: u64, primary: NodeName) {
-        let (context, known) = (self.context.clone(), self.lineage());
+        let context = self.context.clone();
+        let known = self.lineage();
         // Each attempt would add a thread that waits for a hung disk.
         if context.disk.busy.elapsed() >= super::TICK {
             return;
@@ -87,8 +89,8 @@ impl Driver {
         // A killed agent may have made one change that it had not numbered yet. But a directory that keeps its
         // position and leads again would overwrite the copy.
         let can_give_way = self.member.record().is_some_and(|it| it.in_sync.len() > 1 + self.member.silent().len());
-        let (volume, is_excused) =
-            (leading.volume.clone(), leading.was_killed && leading.volume.last() == 0 && can_give_way);
+        let volume = leading.volume.clone();
+        let is_excused = leading.was_killed && leading.volume.last() == 0 && can_give_way;
         let give_up = move |disk: &mut Disk| {
             volume.close();
             if !is_excused || volume.has_uncompared_damage() {

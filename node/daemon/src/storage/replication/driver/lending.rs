@@ -41,7 +41,8 @@ impl Driver {
 
     pub(super) fn lend(&mut self, id: StreamId) {
         let Some((stream, record)) = self.offered.1.take().zip(self.member.record().cloned()) else { return };
-        let (context, lineage) = (self.context.clone(), self.lineage());
+        let context = self.context.clone();
+        let lineage = self.lineage();
         tracing::info!(volume = context.settings.volume, primary = %record.primary, "repairing the primary from this copy");
         let task = self.tasks.spawn(boxed(async move {
             match lend(context, lineage, &record, stream).await {
@@ -59,7 +60,9 @@ async fn lend(context: Arc<Context>, lineage: Lineage, record: &Record, stream: 
     writer.write_u8(0).await?;
     let point = context.on_disk(super::Disk::position).await?.ok_or(io::Error::from(io::ErrorKind::NotFound))?;
     lineages::write(&mut writer, &lineage.ending_at(point, record)).await?;
-    let (manifest, (disk, limits)) = (read_manifest(&mut reader).await?, (context.disk.clone(), context.limits));
+    let manifest = read_manifest(&mut reader).await?;
+    let disk = context.disk.clone();
+    let limits = context.limits;
     let scan = move |send: &mut dyn FnMut(_) -> _| disk.with(|disk| disk.lend(point, &manifest, limits, send));
     send_catch_up(&mut writer, scan, |_, _| {}).await?;
     // Dropping the stream may discard what has not arrived.

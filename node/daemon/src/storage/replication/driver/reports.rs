@@ -69,7 +69,8 @@ impl Context {
 
 /// Reports changes of the node's state. It waits for no disk, so it can report one that hangs.
 pub(super) async fn run(context: &Context, views: &watch::Receiver<View>) -> Infallible {
-    let (mut accepted, mut tried) = (None, None::<(Instant, Report)>);
+    let mut accepted = None;
+    let mut tried = None::<(Instant, Report)>;
     loop {
         tokio::time::sleep(TICK).await;
         let report = context.report();

@@ -87,8 +87,12 @@ impl Sender {
         comparison: Comparison,
         writer: &mut WriteHalf<BiStream>,
     ) -> Result<Subscription, Failure> {
-        let (volume, status, epoch, limits) = (self.volume.clone(), self.status.clone(), self.run, self.context.limits);
-        let (resumed_at, frames_wanted) = (self.resumed_at, Arc::new(()));
+        let volume = self.volume.clone();
+        let status = self.status.clone();
+        let epoch = self.run;
+        let limits = self.context.limits;
+        let resumed_at = self.resumed_at;
+        let frames_wanted = Arc::new(());
         let is_wanted = Arc::downgrade(&frames_wanted);
         let scan = move |send: &mut dyn FnMut(Frame) -> io::Result<()>| {
             let bytes = dhow_volume::Usage::of(volume.dir()).map_or(0, |usage| usage.allocated);
@@ -128,7 +132,8 @@ impl Sender {
                     (Some(record.map_err(io::Error::other)?), flush)
                 }
             };
-            let (last, mut flushed_at) = (self.volume.last(), Instant::now());
+            let last = self.volume.last();
+            let mut flushed_at = Instant::now();
             for record in next.map(Ok).into_iter().chain(std::iter::from_fn(|| subscription.try_next().transpose())) {
                 let record = record.map_err(io::Error::other)?;
                 let is_last = record.seq >= last;
@@ -168,7 +173,8 @@ impl Sender {
         to: &NodeName,
         comparison: Comparison,
     ) -> Result<(), Failure> {
-        let (began, mut rest) = (Instant::now(), Duration::ZERO);
+        let began = Instant::now();
+        let mut rest = Duration::ZERO;
         loop {
             read_tag(reader, ACK).await?;
             let seq = reader.read_u64().await?;
@@ -211,7 +217,8 @@ pub(super) async fn send_catch_up<T: Send + 'static>(
     let scan =
         blocking(move || scan(&mut |frame| frames.blocking_send(frame).map_err(|_| io::ErrorKind::BrokenPipe.into())));
     let forward = async {
-        let (mut batch, mut buffer) = (Vec::new(), Vec::new());
+        let mut batch = Vec::new();
+        let mut buffer = Vec::new();
         while queue.recv_many(&mut batch, FRAMES_QUEUED_MAX).await > 0 {
             let mut data = 0;
             for frame in batch.drain(..) {
@@ -241,7 +248,8 @@ pub(super) async fn read_manifest(reader: &mut (impl AsyncRead + Unpin)) -> Resu
 }
 
 async fn read_bytes(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<Vec<u8>> {
-    let (len, mut manifest) = (timeout(STALL, reader.read_u32()).await?? as usize, Vec::new());
+    let len = timeout(STALL, reader.read_u32()).await?? as usize;
+    let mut manifest = Vec::new();
     if len > MANIFEST_BYTES_MAX {
         return Err(io::Error::other("the copy's manifest is too large"));
     }

@@ -27,7 +27,9 @@ const FREE_BYTES_MIN: u64 = 1 << 20;
 const FULL_FOR: Duration = Duration::from_secs(15);
 
 pub(super) async fn run(context: &Context, views: &watch::Receiver<View>) -> Infallible {
-    let (mut is_slow, mut full_at, mut measured_at) = (false, None, Instant::now());
+    let mut is_slow = false;
+    let mut full_at = None;
+    let mut measured_at = Instant::now();
     loop {
         tokio::time::sleep(TICK).await;
         let volume = context.gate.borrow().volume.clone();

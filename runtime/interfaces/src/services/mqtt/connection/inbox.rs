@@ -105,7 +105,8 @@ impl Inbox {
     pub(super) fn read_ahead(&mut self, outbox: &mut Outbox) -> Result<(), &'static str> {
         while outbox.is_waiting() {
             let Some((head, size)) = self.peek_message(outbox)?.filter(|_| outbox.is_waiting()) else { break };
-            let (len, budget) = (head.len, self.budget.as_ref().filter(|_| !self.is_skipping));
+            let len = head.len;
+            let budget = self.budget.as_ref().filter(|_| !self.is_skipping);
             match budget.and_then(|budget| budget.charge(head.topic.len() + len).ok()) {
                 Some(charge) => self.destination = Destination::Ahead(head, Vec::with_capacity(len), charge),
                 None if head.id.is_none() => self.dropped += 1,
@@ -166,7 +167,8 @@ impl Inbox {
 /// Returns `None` if more input is needed.
 fn parse(input: &mut &[u8]) -> Option<Result<Frame, &'static str>> {
     const MALFORMED: &str = "the broker sent a malformed packet";
-    let (kind, mut length) = (input.try_get_u8().ok()?, 0);
+    let kind = input.try_get_u8().ok()?;
+    let mut length = 0;
     for shift in [0, 7, 14, 21] {
         let byte = input.try_get_u8().ok()?;
         length |= usize::from(byte & 0x7f) << shift;
@@ -180,14 +182,17 @@ fn parse(input: &mut &[u8]) -> Option<Result<Frame, &'static str>> {
         (PINGRESP, 0) => Ok(Frame::Pong),
         (PUBACK | PUBREC | PUBCOMP, 2) => Ok(Frame::Acknowledgment(kind, input.try_get_u16().ok()?)),
         (SUBACK, 3) => {
-            let (id, code) = (input.try_get_u16().ok()?, input.try_get_u8().ok()?);
-            let (number, qos) = (id.wrapping_sub(REQUEST_ID).into(), (code <= 2).then_some(code));
+            let id = input.try_get_u16().ok()?;
+            let code = input.try_get_u8().ok()?;
+            let number = id.wrapping_sub(REQUEST_ID).into();
+            let qos = (code <= 2).then_some(code);
             Ok(Frame::Answer(Packet::Subscribed { number, qos }))
         }
         (UNSUBACK, 2) => input.try_get_u16().ok().map(|_| Ok(Frame::Answer(Packet::Unsubscribed)))?,
         // At QoS 0 or 1.
         _ if kind & 0xf4 == PUBLISH => {
-            let (topic_len, has_id) = (usize::from(input.try_get_u16().ok()?), kind & 2 != 0);
+            let topic_len = usize::from(input.try_get_u16().ok()?);
+            let has_id = kind & 2 != 0;
             let Some(len) = length.checked_sub(2 + topic_len + 2 * usize::from(has_id)) else {
                 return Some(Err(MALFORMED));
             };
@@ -220,10 +225,12 @@ mod tests {
             (0, 4096, true, (true, "read ahead", 0)),
             (0, 0, false, (true, "none", 1)),
         ] {
-            let ((sender, requests), (done, mut result)) = (mpsc::channel(1), oneshot::channel());
+            let (sender, requests) = mpsc::channel(1);
+            let (done, mut result) = oneshot::channel();
             let publication = Publication::new("a", Bytes::new(), Qos::AtLeastOnce).unwrap();
             assert!(sender.try_send(Request { publication, done }).is_ok());
-            let (mut outbox, mut wire) = (Outbox::default(), Wire::new(Box::new(tokio::io::duplex(1).0)));
+            let mut outbox = Outbox::default();
+            let mut wire = Wire::new(Box::new(tokio::io::duplex(1).0));
             outbox.requests = Some(requests);
             poll_fn(|cx| outbox.poll(cx, &mut wire)).await.unwrap();
             let budget = Some(Arc::new(Budget::for_messages(room, &account(None))));

@@ -67,7 +67,9 @@ impl Subscriber {
     }
 
     fn new(connection: Connection) -> Self {
-        let (is_resumed, inbox, outbox) = (connection.is_resumed, Inbox::default(), Outbox::default());
+        let is_resumed = connection.is_resumed;
+        let inbox = Inbox::default();
+        let outbox = Outbox::default();
         Self { connection, is_resumed, inbox, outbox, pinged_at: None, failure: None, has_failed_publish: false }
     }
 
@@ -287,7 +289,8 @@ mod tests {
 
     fn subscriber() -> (Subscriber, DuplexStream) {
         let (client, broker) = tokio::io::duplex(1 << 20);
-        let (wire, keep_alive): (Wire, _) = (BufReader::new(Box::new(client)), Duration::from_secs(20));
+        let wire: Wire = BufReader::new(Box::new(client));
+        let keep_alive: _ = Duration::from_secs(20);
         (Subscriber::new(Connection::new(wire, direct_route(), keep_alive)), broker)
     }
 
@@ -309,7 +312,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_handler_keeps_its_connection_and_reads_only_so_far_ahead() {
-        let ((mut subscriber, mut broker), mut sent) = (subscriber(), Vec::new());
+        let (mut subscriber, mut broker) = subscriber();
+        let mut sent = Vec::new();
         broker.write_all(&[0; 4 * READ_AHEAD_BYTES]).await.unwrap();
         subscriber.unless_lost(sleep(Duration::from_secs(100))).await.unwrap();
         assert_eq!(subscriber.inbox.input.len(), READ_AHEAD_BYTES);

@@ -45,7 +45,8 @@ impl Session {
         for client_id in std::mem::take(client_ids) {
             let mut login = self.login.clone();
             login.client_id = client_id;
-            let (mut backoff, mut failures) = (RECONNECT, 0);
+            let mut backoff = RECONNECT;
+            let mut failures = 0;
             loop {
                 let error = match self.drain(&login, &mut failures).await {
                     Ok(Found::Nothing) => break,

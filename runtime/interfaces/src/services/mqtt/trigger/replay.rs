@@ -55,7 +55,8 @@ fn recoveries(handlers: &[&Handler]) -> u64 {
 impl Session {
     /// Runs until the container stops.
     pub(super) async fn replay(&self) {
-        let (mut retries, mut is_unreadable) = (BTreeMap::<u32, (Retry, Vec<&Handler>)>::new(), false);
+        let mut retries = BTreeMap::<u32, (Retry, Vec<&Handler>)>::new();
+        let mut is_unreadable = false;
         loop {
             let scanned = self.set_aside.scan().await;
             if let (Err(error), false) = (&scanned, std::mem::replace(&mut is_unreadable, scanned.is_err())) {

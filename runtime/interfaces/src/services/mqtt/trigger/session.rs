@@ -135,7 +135,8 @@ impl Session {
     }
 
     async fn stay_connected(&self, mut first: Option<Result<Subscriber, Error>>, mut state: State) {
-        let (mut backoff, mut takeovers) = (RECONNECT, 0_u32);
+        let mut backoff = RECONNECT;
+        let mut takeovers = 0_u32;
         loop {
             let opened = match first.take() {
                 None => self.unless_stopped(self.link.open(&self.dialer, &self.login, &self.handlers.budget)).await,
@@ -190,7 +191,8 @@ impl Session {
         };
         let mut is_first = true;
         while let Some(packet) = self.unless_stopped(requests.next(subscriber)).await {
-            let (packet, was_waiting) = (packet?, requests.unanswered > 0);
+            let packet = packet?;
+            let was_waiting = requests.unanswered > 0;
             if requests.refused.is_empty() {
                 // A resumed session can deliver its backlog before the subscriptions are confirmed.
                 self.outage.end();

@@ -74,9 +74,12 @@ impl SetAside {
                 format!("it alone exceeds {mebibytes} MiB: raise the memory limit, or drop it with `max_attempts`");
             return Err(io::Error::other(why));
         }
-        let (turn, dir) = (turns::of(&self.dir, "").lock_owned().await, self.dir.clone());
-        let (last, namespace_dir) = (self.last.load(Ordering::Relaxed), self.namespace_dir.clone());
-        let (size, namespace_turn) = ((heading.len() + len) as u64, turns::of(&namespace_dir, "").lock_owned().await);
+        let turn = turns::of(&self.dir, "").lock_owned().await;
+        let dir = self.dir.clone();
+        let last = self.last.load(Ordering::Relaxed);
+        let namespace_dir = self.namespace_dir.clone();
+        let size = (heading.len() + len) as u64;
+        let namespace_turn = turns::of(&namespace_dir, "").lock_owned().await;
         blocking(move || {
             // Held until the file has its size, but not while its payload arrives.
             let _namespace_turn = namespace_turn;
@@ -133,7 +136,9 @@ impl SetAside {
         blocking(move || {
             let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
             let file = File::from(rustix::fs::open(path, flags, Mode::empty())?);
-            let (size, mut payload, mut heading) = (file.metadata()?.len(), BufReader::new(file), String::new());
+            let size = file.metadata()?.len();
+            let mut payload = BufReader::new(file);
+            let mut heading = String::new();
             (&mut payload).take(HEADING_BYTES_MAX).read_line(&mut heading)?;
             let fields = heading.strip_prefix(FORMAT).and_then(|rest| rest.strip_suffix('\n')?.split_once(' '));
             let invalid = || io::Error::other(format!("its first line is not `{FORMAT}COMPONENTS TOPIC`"));

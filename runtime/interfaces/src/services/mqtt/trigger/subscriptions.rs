@@ -36,7 +36,8 @@ pub(super) struct Subscriptions {
 impl Subscriptions {
     /// A missing or damaged file only repeats retained messages.
     pub(super) async fn load(dir: &Path, client_id: &str, pod: &str) -> Self {
-        let (file, heading) = (dir.join(FILE), format!("{FORMAT} {}\n", escape(client_id)));
+        let file = dir.join(FILE);
+        let heading = format!("{FORMAT} {}\n", escape(client_id));
         let path = file.clone();
         let text = blocking(move || std::fs::read_to_string(path)).await.unwrap_or_default();
         let settled = text.strip_prefix(&heading).unwrap_or_default().lines().filter_map(filter).collect();
@@ -58,7 +59,8 @@ impl Subscriptions {
         }
         (self.settled, self.is_own) = (settled, true);
         let lines = self.settled.iter().map(|Filter { text, qos }| format!("{qos} {}\n", escape(text)));
-        let (file, text) = (self.file.clone(), lines.fold(self.heading.clone(), |text, line| text + &line));
+        let file = self.file.clone();
+        let text = lines.fold(self.heading.clone(), |text, line| text + &line);
         blocking(move || dhow_files::write(&file, text.as_bytes(), Access::Private)).await
     }
 
@@ -69,7 +71,8 @@ impl Subscriptions {
     /// Notes a message of QoS 0, and returns whether it equals its topic's last one. Brokers keep no such messages for an
     /// absent client, so a retained one may be new even in an old session.
     pub(super) fn is_repeated(&mut self, topic: &str, payload: &[u8]) -> bool {
-        let (topic, payload) = (self.hasher.hash_one(topic), self.hasher.hash_one(payload));
+        let topic = self.hasher.hash_one(topic);
+        let payload = self.hasher.hash_one(payload);
         (self.last.len() < TOPICS_MAX || self.last.contains_key(&topic))
             && self.last.insert(topic, payload) == Some(payload)
     }
@@ -106,7 +109,8 @@ impl SavedSubscriptions {
 
 /// Removes the file if it is that of another client ID, so that the node reports that session as left.
 pub(super) async fn forget_other(dir: &Path, own_id: &str) -> io::Result<()> {
-    let (dir, own_id) = (dir.to_owned(), own_id.to_owned());
+    let dir = dir.to_owned();
+    let own_id = own_id.to_owned();
     let is_other = move |id: String| id != own_id;
     blocking(move || if client_id(&dir).is_some_and(is_other) { std::fs::remove_file(dir.join(FILE)) } else { Ok(()) })
         .await
@@ -133,7 +137,8 @@ mod tests {
 
     #[tokio::test]
     async fn format_1_is_read_and_written_for_one_client_id() {
-        let (dir, text) = (tempfile::tempdir().unwrap(), "dhow-mqtt-subscriptions 1 till\npod p\n1 a b/%0A%25/#\n");
+        let dir = tempfile::tempdir().unwrap();
+        let text = "dhow-mqtt-subscriptions 1 till\npod p\n1 a b/%0A%25/#\n";
         let filters = vec![Filter::new("a b/\n%/#".to_owned(), 1).unwrap()];
         Subscriptions::load(dir.path(), "till", "p").await.save(filters.clone()).await.unwrap();
         assert_eq!(std::fs::read_to_string(dir.path().join("subscriptions")).unwrap(), text);

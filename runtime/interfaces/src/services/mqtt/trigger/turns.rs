@@ -10,7 +10,8 @@ pub(super) type Turn = tokio::sync::Mutex<()>;
 pub(super) fn of(dir: &Path, name: &str) -> Arc<Turn> {
     static TURNS: parking_lot::Mutex<BTreeMap<(PathBuf, String), Weak<Turn>>> =
         parking_lot::Mutex::new(BTreeMap::new());
-    let (mut turns, key) = (TURNS.lock(), (dir.to_owned(), name.to_owned()));
+    let mut turns = TURNS.lock();
+    let key = (dir.to_owned(), name.to_owned());
     turns.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
         let turn = Arc::default();
         turns.retain(|_, turn| turn.strong_count() > 0);

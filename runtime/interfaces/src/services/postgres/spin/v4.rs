@@ -227,7 +227,8 @@ pub(super) fn value(column: &Column, raw: &[u8], held: &mut Held) -> Result<Valu
         DataType::ArrayStr => Value::ArrayStr(array(raw, held, |raw, _| decode::text(raw))?),
         DataType::Interval => {
             let mut reader = Reader(raw);
-            let (micros, days) = (i64::from_be_bytes(reader.array()?), i32::from_be_bytes(reader.array()?));
+            let micros = i64::from_be_bytes(reader.array()?);
+            let days = i32::from_be_bytes(reader.array()?);
             Value::Interval(Interval { micros, days, months: decode::int4(reader.0)? })
         }
         DataType::Int8 | DataType::Timestamp | DataType::Other(_) => Value::Unsupported(raw.to_vec()),
@@ -274,6 +275,7 @@ fn encode_range<T: Display>((lower, upper): Range<T>) -> Encoded {
         Some((value, BoundKind::Exclusive)) => (parameter::quoted_or_null(Some(value)), exclusive),
         None => (String::new(), exclusive),
     };
-    let ((lower, open), (upper, close)) = (bound(lower, '[', '('), bound(upper, ']', ')'));
+    let (lower, open) = bound(lower, '[', '(');
+    let (upper, close) = bound(upper, ']', ')');
     Encoded::text(format!("{open}{lower},{upper}{close}"))
 }

@@ -316,7 +316,8 @@ fn civil(moment: Moment) -> Timestamp {
 
 /// Splits the bits of a floating-point number in the way that wasmCloud's guests expect.
 fn decompose(bits: u64, (fraction_bits, exponent_bits): Format) -> Float {
-    let (fraction, exponent) = (bits & ((1 << fraction_bits) - 1), bits >> fraction_bits & ((1 << exponent_bits) - 1));
+    let fraction = bits & ((1 << fraction_bits) - 1);
+    let exponent = bits >> fraction_bits & ((1 << exponent_bits) - 1);
     let mantissa = if exponent == 0 { fraction << 1 } else { fraction | 1 << fraction_bits };
     let bias = (1 << (exponent_bits - 1)) - 1 + fraction_bits as i16;
     (mantissa, exponent as i16 - bias, if bits >> (fraction_bits + exponent_bits) == 0 { 1 } else { -1 })

@@ -85,10 +85,11 @@ impl Database {
     fn back_up(&mut self, schema: &str, name: Name, restores: bool) -> Result<u64, Error> {
         let found = self.context.find(name, if restores { Access::Read } else { Access::Create });
         let found = found.inspect_err(|_| self.error_code.set(Some(ffi::SQLITE_CANTOPEN)))?;
-        let (schema, other) =
-            (c_string(schema)?, Raw::open_found(&self.context, found).map_err(|code| self.error(code))?);
+        let schema = c_string(schema)?;
+        let other = Raw::open_found(&self.context, found).map_err(|code| self.error(code))?;
         let ends = [(self.raw.db, schema.as_ptr()), (other.db, c"main".as_ptr())];
-        let (to, from) = (ends[usize::from(!restores)], ends[usize::from(restores)]);
+        let to = ends[usize::from(!restores)];
+        let from = ends[usize::from(restores)];
         // SAFETY: both connections are open until the backup is finished.
         unsafe {
             let backup = ffi::sqlite3_backup_init(to.0, to.1, from.0, from.1);
@@ -96,7 +97,8 @@ impl Database {
                 return Err(self.error_of(to.0, ffi::sqlite3_errcode(to.0)));
             }
             // One step holds its read transaction to the end, so that writers cannot make it start again.
-            let (stepped, pages) = (ffi::sqlite3_backup_step(backup, -1), ffi::sqlite3_backup_pagecount(backup));
+            let stepped = ffi::sqlite3_backup_step(backup, -1);
+            let pages = ffi::sqlite3_backup_pagecount(backup);
             let finished = ffi::sqlite3_backup_finish(backup);
             check(if stepped == ffi::SQLITE_DONE { finished } else { stepped })
                 .map_err(|code| self.error_of(to.0, code))?;

@@ -73,7 +73,8 @@ impl Link {
     }
 
     fn is_followed_by(self, frame: &[u8], is_big_endian: bool) -> bool {
-        let (own, sum) = (Self::at(frame, 8), |sum, bytes| checksum(is_big_endian, sum, bytes));
+        let own = Self::at(frame, 8);
+        let sum = |sum, bytes| checksum(is_big_endian, sum, bytes);
         u32_at(frame, 0) != 0
             && own.salts == self.salts
             && own.checksum == sum(sum(self.checksum, &frame[..8]), &frame[FRAME_HEADER_BYTES..])
@@ -104,7 +105,9 @@ fn read(at: &DatabaseFile, file: &File, len: usize, offset: u64) -> io::Result<O
 
 fn header(at: &DatabaseFile, file: &File) -> io::Result<Option<Header>> {
     let Some(Part { bytes, .. }) = read(at, file, HEADER_BYTES, 0)? else { return Ok(None) };
-    let (magic, page_bytes, link) = (u32_at(&bytes, 0), u64::from(u32_at(&bytes, 8)), Link::at(&bytes, 16));
+    let magic = u32_at(&bytes, 0);
+    let page_bytes = u64::from(u32_at(&bytes, 8));
+    let link = Link::at(&bytes, 16);
     let is_valid = magic & !1 == MAGIC
         && is_page_size(&page_bytes)
         && link.checksum == checksum(magic != MAGIC, [0; 2], &bytes[..24]);

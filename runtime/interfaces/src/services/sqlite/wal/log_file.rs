@@ -124,7 +124,9 @@ impl LogFile {
             self.place.unwritten.borrow_mut().push(offset, bytes);
             return Ok(false);
         }
-        let (log, syncs, unwritten) = (self.log.clone(), self.place.syncs.get(), self.place.unwritten.take());
+        let log = self.log.clone();
+        let syncs = self.place.syncs.get();
+        let unwritten = self.place.unwritten.take();
         let header = bytes.to_vec();
         self.place.write(unwritten.bytes() + header.len(), move |at| {
             unwritten.write_to(&log, at)?;
@@ -138,7 +140,8 @@ impl LogFile {
 
     /// After a failure the writes are kept, because SQLite counts on them if the transaction goes on.
     fn flush(&self) -> io::Result<()> {
-        let (log, unwritten) = (self.log.clone(), self.place.unwritten.borrow().clone());
+        let log = self.log.clone();
+        let unwritten = self.place.unwritten.borrow().clone();
         if !unwritten.0.is_empty() {
             self.place.write(unwritten.bytes(), move |at| unwritten.write_to(&log, at))?;
             self.place.unwritten.take();
@@ -157,7 +160,8 @@ impl LogFile {
 
     /// Only a checkpoint truncates the log, to nothing, because [`len`](Self::len) is below every limit.
     pub(in super::super) fn truncate(&self, len: u64) -> io::Result<()> {
-        let (log, syncs) = (self.log.clone(), self.place.syncs.get());
+        let log = self.log.clone();
+        let syncs = self.place.syncs.get();
         if len > 0 || log.file().is_none() {
             return Ok(());
         }

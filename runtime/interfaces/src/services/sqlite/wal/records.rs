@@ -36,12 +36,14 @@ pub(super) fn is_log(at: &DatabaseFile) -> io::Result<bool> {
 
 /// Tells whether the end of a log after `count` records is a zeroed sector, behind which the records go on.
 pub(super) fn has_gap(at: &DatabaseFile, file: &File, page_bytes: u64, count: u64) -> io::Result<bool> {
-    let (start, len) = (|frame| journal::page(page_bytes, frame) - 4, page_bytes as usize);
+    let start = |frame| journal::page(page_bytes, frame) - 4;
+    let len = page_bytes as usize;
     if at.read(file, SECTOR_BYTES, start(count) / SECTOR_BYTES as u64 * SECTOR_BYTES as u64)? != [0; SECTOR_BYTES] {
         return Ok(false);
     }
     let record = at.read(file, len + 8, start(count + 1 + (SECTOR_BYTES / len) as u64))?;
-    let (number, sum) = (u32_at(&record, 0), u32_at(&record, 4 + len));
+    let number = u32_at(&record, 0);
+    let sum = u32_at(&record, 4 + len);
     Ok(number != 0
         && record
             .get(4..4 + len)
@@ -53,9 +55,12 @@ impl Records {
         let header = at.read(&file, 28, 0)?;
         let stated = Some(u64::from(u32_at(&header, 24))).filter(is_page_size);
         let page_bytes = page_bytes(at, database)?.or(stated).unwrap_or(dhow_volume::PAGE_BYTES);
-        let (mut pages, mut count, mut database_pages) = (BTreeMap::new(), 0, u32_at(&header, 16));
+        let mut pages = BTreeMap::new();
+        let mut count = 0;
+        let mut database_pages = u32_at(&header, 16);
         let is_whole = loop {
-            let (offset, len) = (journal::page(page_bytes, count), page_bytes as usize);
+            let offset = journal::page(page_bytes, count);
+            let len = page_bytes as usize;
             let record = at.read(&file, len + 8, offset - 4)?;
             match u32_at(&record, 0) {
                 // A log without a complete header has had no commit, unless it was cut.

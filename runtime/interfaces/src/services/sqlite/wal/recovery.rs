@@ -38,7 +38,8 @@ fn unmark(database: &File) -> bool {
 
 /// See [`Slot::recover`](super::Slot::recover).
 pub(super) fn recover(at: &DatabaseFile, creates: bool) -> io::Result<Option<Records>> {
-    let (has_wal, is_in_claim) = (at.has_content(WAL)?, at.dir.is_in_claim());
+    let has_wal = at.has_content(WAL)?;
+    let is_in_claim = at.dir.is_in_claim();
     if !at.has_content(DATABASE)? {
         if creates && !at.dir.read_only && (has_wal || (is_in_claim && records::is_log(at)?)) {
             end_orphan(at, if has_wal { WAL } else { JOURNAL })?;
@@ -231,7 +232,8 @@ impl Active {
 
     /// Marks a commit that has failed while it waited for the copies. It may become visible when the log is applied.
     pub(super) fn note_doubt(&self) {
-        let (committed, volume) = (self.committed.load(Ordering::Relaxed), &self.at.dir.volume);
+        let committed = self.committed.load(Ordering::Relaxed);
+        let volume = &self.at.dir.volume;
         if committed > 0 && !volume.is_confirmed(committed) {
             volume.set_in_doubt(self.id, true);
         }
@@ -239,7 +241,8 @@ impl Active {
 
     /// Applies and removes the log while no transaction uses it. It uses the open files, so the commits follow a renamed database.
     pub(super) fn apply(&self) -> io::Result<()> {
-        let (at, database) = (&self.at, &self.database.0);
+        let at = &self.at;
+        let database = &self.database.0;
         let Some(file) = self.file() else { return Ok(()) };
         if self.suffix == JOURNAL {
             let records = Records::read(at, file, database)?;

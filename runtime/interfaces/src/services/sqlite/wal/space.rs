@@ -69,8 +69,11 @@ impl Active {
 
     /// Writes to the log, and lengthens it in advance.
     pub(super) fn write(&self, at: &DatabaseFile, bytes: &[u8], offset: u64) -> io::Result<()> {
-        let (dir, file, mut space) = (&*at.dir, self.created(at)?, self.space.lock());
-        let (end, kept) = (offset + bytes.len() as u64, self.kept_bytes(dir));
+        let dir = &*at.dir;
+        let file = self.created(at)?;
+        let mut space = self.space.lock();
+        let end = offset + bytes.len() as u64;
+        let kept = self.kept_bytes(dir);
         if end > space.len {
             let ahead = if space.len < SHORT_BYTES { 0 } else { space.len + space.len.min(GROWTH_BYTES_MAX) };
             let len = ahead.next_multiple_of(PAGE_BYTES).min(kept).max(end);
@@ -98,7 +101,8 @@ impl Active {
             self.retire(REPLACED);
             return self.check();
         }
-        let (dir, mut space) = (&*at.dir, self.space.lock());
+        let dir = &*at.dir;
+        let mut space = self.space.lock();
         let before = if space.pages == 0 { self.database_pages()? } else { space.pages };
         if pages > before {
             let [start, bytes] = [before, pages - before].map(|pages| u64::from(pages) * self.page_bytes);

@@ -31,7 +31,8 @@ pub(super) struct Secret {
 impl Outer {
     pub(super) fn new(release: &str, account_dir: &Path) -> anyhow::Result<Self> {
         let variable = |name: &str| std::env::var(name).with_context(|| format!("reading {name}, which a Pod has"));
-        let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
+        let host = variable("KUBERNETES_SERVICE_HOST")?;
+        let port = variable("KUBERNETES_SERVICE_PORT")?;
         Ok(Self { host, port, release: release.to_owned(), account_dir: account_dir.to_owned() })
     }
 

@@ -84,7 +84,9 @@ mod tests {
             (1, "a", "restored", false, [0, 0, 1], "Rejoin"),
         ] {
             let [restore_wanted, restore_done, restore_recorded] = restores;
-            let (is_first, own, recorded) = (pod == 0, cluster(own), cluster(recorded));
+            let is_first = pod == 0;
+            let own = cluster(own);
+            let recorded = cluster(recorded);
             let facts = Facts { is_first, own, recorded, has_peers, restore_wanted, restore_done, restore_recorded };
             let step = format!("{:?}", plan(&facts));
             assert!(step.starts_with(expected), "{facts:?}: {step}");

@@ -37,9 +37,11 @@ impl Chart {
     }
 
     async fn record(&self, admin: &Admin) -> anyhow::Result<Secret> {
-        let (mut record, dir) = (self.outer.secret(&self.namespace, "control").await?, state_dir(&self.data_dir));
+        let mut record = self.outer.secret(&self.namespace, "control").await?;
+        let dir = state_dir(&self.data_dir);
         let own = ClusterIdentity::of_directory(&dir)?.context("this control node's member.json is damaged")?;
-        let (done, recorded) = (restore::number_of(&dir), record.number("restored"));
+        let done = restore::number_of(&dir);
+        let recorded = record.number("restored");
         ensure!(
             done > recorded || record.cluster().is_none_or(|cluster| cluster.id == own.id),
             "the Secret `{}` belongs to another cluster: restart this Pod",

@@ -22,7 +22,8 @@ pub(super) fn number_of(state_dir: &Path) -> u64 {
 }
 
 pub(super) async fn run(from: &Path, number: u64, data_dir: &Path, config: &Config) -> anyhow::Result<()> {
-    let (current, new) = (state_dir(data_dir), data_dir.join("restored"));
+    let current = state_dir(data_dir);
+    let new = data_dir.join("restored");
     fs::create_dir_all(data_dir).with_context(|| format!("creating `{}`", data_dir.display()))?;
     if number_of(&new) != number {
         let key_file = config.encryption_key_file.as_deref();

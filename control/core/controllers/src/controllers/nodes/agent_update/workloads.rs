@@ -46,7 +46,8 @@ pub(super) fn of<'a>(ctx: &Ctx<'a>, nodes: &[&'a Node], pause_ms: u64) -> BTreeM
         all.get_mut(node).into_iter().for_each(|it| it.limits.push(Limit { name: name.to_owned(), needed, left }));
     };
     for budget in cache.everywhere::<Budget>().filter(|budget| !tenants.contains(&*budget.object.key.namespace)) {
-        let (key, mut counts) = (&budget.object.key, BTreeMap::<&str, usize>::new());
+        let key = &budget.object.key;
+        let mut counts = BTreeMap::<&str, usize>::new();
         let pods =
             cache.pods_selected(&key.namespace, &budget.selector).into_iter().filter(|it| it.active() && it.ready());
         pods.filter_map(|pod| pod.node.as_ref()).for_each(|node| *counts.entry(node.as_str()).or_default() += 1);

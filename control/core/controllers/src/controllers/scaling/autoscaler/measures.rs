@@ -29,7 +29,8 @@ pub(super) struct Fault {
 
 /// The question behind a metric.
 pub(super) fn question(metric: &Metric, namespace: &str, selector: &str) -> Question {
-    let (namespace, selector) = (namespace.to_owned(), selector.to_owned());
+    let namespace = namespace.to_owned();
+    let selector = selector.to_owned();
     match &metric.source {
         Source::Resource { name, .. } => Question::Resource { namespace, selector, resource: name.clone() },
         Source::Pods(id) if is_http(id) => Question::Http { namespace, selector, metric: id.name.clone() },
@@ -198,7 +199,8 @@ fn selector_words(selector: Option<&Tree>) -> String {
     labels.cold_sort();
     let expression = |expression: &Tree| {
         let values: Vec<&str> = meta::strings(expression, "values").collect();
-        let (key, operator) = (meta::text(expression, "key"), meta::text(expression, "operator"));
+        let key = meta::text(expression, "key");
+        let operator = meta::text(expression, "operator");
         format!("LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{}],}},", values.join(" "))
     };
     let expressions: String = meta::list(selector, "matchExpressions").iter().map(expression).collect();

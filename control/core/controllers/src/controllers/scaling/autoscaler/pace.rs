@@ -107,8 +107,8 @@ impl Memory {
         self.wishes.retain(|(at, _)| is_within(now, *at, up_s.max(down_s)));
         let recent =
             |window_s| self.wishes.iter().filter(move |(at, _)| is_within(now, *at, window_s)).map(|(_, it)| *it);
-        let (lowest, highest) =
-            (recent(up_s).fold(desired_replicas, i64::min), recent(down_s).fold(desired_replicas, i64::max));
+        let lowest = recent(up_s).fold(desired_replicas, i64::min);
+        let highest = recent(down_s).fold(desired_replicas, i64::max);
         let steady = match behavior {
             None => highest,
             Some(_) => bounds.current.max(lowest).min(highest),
@@ -223,7 +223,8 @@ mod tests {
 
     /// The sizes of a target whose metrics ask for these numbers, one each 15 s.
     fn sizes(behavior: Option<&Behavior>, begin: i64, wishes: &[i64]) -> Vec<(i64, &'static str)> {
-        let (mut memory, mut current) = (Memory::default(), begin);
+        let mut memory = Memory::default();
+        let mut current = begin;
         let mut sizes = Vec::new();
         for (at, desired_replicas) in wishes.iter().enumerate() {
             let now = Time::from_secs(1000 + 15 * at as i64);

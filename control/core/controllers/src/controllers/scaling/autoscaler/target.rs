@@ -23,7 +23,8 @@ pub(super) struct Target<'a> {
 
 /// The workload that a reference names, or why it cannot be scaled.
 pub(super) fn find<'a>(cache: &'a Cache, namespace: &str, to: &Reference) -> Result<Target<'a>, String> {
-    let (group, name) = (to.group(), to.name.as_str());
+    let group = to.group();
+    let name = to.name.as_str();
     let kinds = cache.kinds().all().iter().filter(|kind| (kind.group(), kind.kind()) == (group, &*to.kind));
     let mut kinds = kinds.map(Kind::stored).peekable();
     let unknown = || format!("no matches for kind {:?} in group {group:?}", to.kind);
@@ -49,7 +50,8 @@ pub(super) fn find<'a>(cache: &'a Cache, namespace: &str, to: &Reference) -> Res
             selector: selector.unwrap_or_else(LabelSelector::nothing),
         });
     }
-    let (spec, status) = (object.part("spec"), object.part("status"));
+    let spec = object.part("spec");
+    let status = object.part("status");
     Ok(Target {
         object,
         kind,

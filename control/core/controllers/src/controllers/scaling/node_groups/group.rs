@@ -172,7 +172,8 @@ impl<'a> Group<'a> {
         let tree = object.tree();
         let annotations: BTreeMap<String, String> =
             meta::annotations(&tree).map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let (min, max) = (number(&annotations, MIN)?, number(&annotations, MAX)?);
+        let min = number(&annotations, MIN)?;
+        let max = number(&annotations, MAX)?;
         let max = max.ok_or_else(|| format!("the annotation {MAX} is missing"))?;
         let min = min.unwrap_or(0);
         if !(0..=max).contains(&min) {

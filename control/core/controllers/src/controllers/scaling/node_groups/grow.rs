@@ -167,7 +167,8 @@ fn estimate(
     numbers: std::ops::Range<usize>,
     pods: &[&Arc<Pod>],
 ) -> Growth {
-    let (mut row, mut numbers) = (Row::default(), numbers.peekable());
+    let mut row = Row::default();
+    let mut numbers = numbers.peekable();
     let mut growth = Growth { group: 0, nodes: Vec::new(), placed: Vec::new(), idle: 0 };
     for pod in pods {
         if let Some(node) = simulation.place(pod, &mut row) {

@@ -56,7 +56,8 @@ impl GroupHistory {
 
     /// Follows the nodes that are on their way. `true` if they have not come in time: the group rests then.
     pub(super) fn follow(&mut self, now: Time, group: &Group<'_>) -> bool {
-        let (ready, wanted) = (group.count(MemberState::Ready), group.wanted);
+        let ready = group.count(MemberState::Ready);
+        let wanted = group.wanted;
         if group.upcoming() == 0 {
             if self.awaited.take().is_some() {
                 self.failures = 0;

@@ -36,7 +36,8 @@ struct Candidate<'a> {
 impl<'a> Round<'a> {
     /// Lets groups shrink by the nodes that have been drained.
     pub(super) fn release_drained(&mut self) {
-        let (cache, now) = (self.ctx.cache, self.ctx.now);
+        let cache = self.ctx.cache;
+        let now = self.ctx.now;
         for group in &mut self.groups {
             let is_done =
                 |node: &Node| is_drained(node) && residents::of(cache, node).is_empty() && !has_last_copy(cache, node);
@@ -83,7 +84,9 @@ impl<'a> Round<'a> {
     fn unneeded(&mut self, simulation: &mut Simulation<'_>) -> Vec<Candidate<'a>> {
         let mut spare: Vec<i64> = self.groups.iter().map(spare).collect();
         let mut row = self.row(simulation);
-        let (mut found, mut tried, mut receives) = (Vec::new(), 0, BTreeSet::new());
+        let mut found = Vec::new();
+        let mut tried = 0;
+        let mut receives = BTreeSet::new();
         for (group, node, standing) in self.order(simulation, &spare) {
             if tried >= TRIED_MAX {
                 break;
@@ -113,7 +116,8 @@ impl<'a> Round<'a> {
     /// The nodes that little is asked of: first those that have not been needed for longest, then the emptiest. If they are
     /// too many for one round, the others take turns.
     fn order(&mut self, simulation: &Simulation<'_>, spare: &[i64]) -> Vec<(usize, &'a Arc<Node>, MemberState)> {
-        let (mut known, mut others) = (Vec::new(), Vec::new());
+        let mut known = Vec::new();
+        let mut others = Vec::new();
         for (at, group) in self.groups.iter().enumerate().filter(|(at, _)| spare[*at] > 0) {
             for (node, standing) in group.nodes.iter().copied() {
                 let name = &*node.object.key.name;
@@ -186,7 +190,8 @@ fn has_last_copy(cache: &Cache, node: &Node) -> bool {
 
 /// Takes a node away and places its pods elsewhere. If one has no place, everything is as before.
 fn vacate(simulation: &mut Simulation<'_>, candidate: &Candidate<'_>, row: &mut Row) -> Option<Vec<Placed>> {
-    let (node, name) = (candidate.node, &*candidate.node.object.key.name);
+    let node = candidate.node;
+    let name = &*candidate.node.object.key.name;
     simulation.lift(&candidate.pods, name);
     simulation.remove_node(name);
     let mut placed: Vec<Placed> = Vec::new();

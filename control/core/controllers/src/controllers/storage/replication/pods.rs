@@ -70,7 +70,8 @@ fn abandon(ctx: &Ctx<'_>, user: &User<'_>, state: &str, plan: &mut Plan) {
 
 fn evict(user: &User<'_>, plan: &mut Plan) {
     let pod = &user.pod.object;
-    let (namespace, name) = (Arc::clone(&pod.key.namespace), Arc::clone(&pod.key.name));
+    let namespace = Arc::clone(&pod.key.namespace);
+    let name = Arc::clone(&pod.key.name);
     plan.writes.push(Planned {
         write: Write::Evict { namespace, pod: name, uid: Uid::new(user.pod.uid()) },
         done: Some(Note::normal(pod, "VolumeMove", "Evicted because its volume moves to another node")),

@@ -28,7 +28,8 @@ struct Verdict {
 pub(super) fn report(ctx: &Ctx<'_>, survey: &Survey<'_>, plan: &mut Plan) {
     let Some(claim) = survey.claim.filter(|claim| claim.phase == "Bound") else { return };
     let old = claim.object.tree();
-    let (mut tree, mut done) = (old.clone(), None);
+    let mut tree = old.clone();
+    let mut done = None;
     let copies = survey.volume.local_node.is_none().then(|| copies(ctx, survey));
     for (kind, verdict) in [(MOVING, stranded(survey).or_else(|| moving(survey))), (REPLICATED, copies)] {
         let Some(Verdict { is_true, reason, message }) = verdict else {
@@ -180,7 +181,9 @@ fn moving(survey: &Survey<'_>) -> Option<Verdict> {
     let Some(to) = situation.wanted.as_ref().filter(|node| **node != record.primary) else {
         let mut waiting = survey.users.iter().filter(|user| !user.pod.deleting() && user.health == Health::Ready);
         let user = waiting.find(|user| *user.node != record.primary)?;
-        let (pod, node, primary) = (&user.pod.object.key.name, user.node, &record.primary);
+        let pod = &user.pod.object.key.name;
+        let node = user.node;
+        let primary = &record.primary;
         return blocked(format!("Pod {pod} is on node {node}, but the volume stays on node {primary}."));
     };
     if !record.created && !is_running(survey, &record.primary) {

@@ -244,7 +244,8 @@ fn fits(pod: &Pod, node: &Node) -> bool {
 
 /// Returns the ready nodes with a current copy that report the silence of a replicated volume's primary.
 pub(super) fn witnesses<'a>(ctx: &Ctx<'a>, volume: &'a Volume) -> impl Iterator<Item = &'a Arc<Node>> + use<'a> {
-    let (cache, record) = (ctx.cache, volume.record.iter().filter(|_| volume.local_node.is_none()));
+    let cache = ctx.cache;
+    let record = volume.record.iter().filter(|_| volume.local_node.is_none());
     let nodes = record.flat_map(|record| volume.reports.missing_primary(record));
     nodes.filter_map(|name| cache.named::<Node>(name.as_str())).filter(|node| node.ready == Some(ConditionStatus::True))
 }

@@ -128,7 +128,8 @@ fn find(cache: &Cache, content: &SnapshotContent, handle: &SnapshotHandle) -> Re
 fn take(cache: &Cache, content: &SnapshotContent, volume: &str) -> Result<Write, String> {
     let found = source(cache, content, volume)?;
     let (node, from) = data_of(found)?;
-    let (mut tree, uid) = (content.object.tree(), &content.object.index.uid);
+    let mut tree = content.object.tree();
+    let uid = &content.object.index.uid;
     let facts = Facts::new(&tree, found.offered.bytes);
     // An earlier attempt may have left data, so its name stays even if the volume has grown since.
     let target = meta::annotation(&tree, TARGET).and_then(SnapshotHandle::parse);

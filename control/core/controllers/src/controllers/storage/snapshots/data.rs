@@ -36,7 +36,8 @@ impl VolumeData {
     }
 
     pub(super) fn of_view(volume: &Volume) -> Option<Self> {
-        let (primary, tree) = (volume.primary()?, volume.object.tree());
+        let primary = volume.primary()?;
+        let tree = volume.object.tree();
         let record = record(&tree);
         let is_created = meta::annotation(&tree, CREATED).is_some() || record.as_ref().is_some_and(|it| it.created);
         let place = Place::Volume(meta::text(&tree, "spec.csi.volumeHandle").to_owned());

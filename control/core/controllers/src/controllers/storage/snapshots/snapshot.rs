@@ -123,7 +123,8 @@ fn class(cache: &Cache, snapshot: &Snapshot, driver: &str) -> Result<Option<Tree
             .as_ref()
             .map_or(Ok(None), |name| Err(format!("VolumeSnapshotClass \"{name}\" not found")));
     };
-    let (name, its_driver) = (meta::name(&class), meta::text(&class, "driver"));
+    let name = meta::name(&class);
+    let its_driver = meta::text(&class, "driver");
     if !found.is_empty() {
         return Err(format!("{driver} has several default VolumeSnapshotClasses; set volumeSnapshotClassName"));
     }
@@ -139,7 +140,8 @@ fn class(cache: &Cache, snapshot: &Snapshot, driver: &str) -> Result<Option<Tree
 }
 
 fn new_content(snapshot: &Snapshot, volume: &Tree, class: Option<&Tree>) -> Tree {
-    let (api_version, object) = (format!("{SNAPSHOT_GROUP}/v1"), &snapshot.object);
+    let api_version = format!("{SNAPSHOT_GROUP}/v1");
+    let object = &snapshot.object;
     let mut tree = json!({
         "apiVersion": api_version, "kind": "VolumeSnapshotContent",
         "metadata": {"name": &*snapshot.content.name, "finalizers": [content::FINALIZER]},
@@ -178,7 +180,8 @@ fn bind(ctx: &Ctx<'_>, snapshot: &Snapshot, content: &SnapshotContent, plan: &mu
 }
 
 fn copy_status(snapshot: &Snapshot, content: &SnapshotContent, plan: &mut Plan) {
-    let (mut tree, reported) = (snapshot.object.tree(), content.object.tree());
+    let mut tree = snapshot.object.tree();
+    let reported = content.object.tree();
     let mut status = json!({"boundVolumeSnapshotContentName": &*snapshot.content.name, "readyToUse": content.is_ready});
     if let Some(ns) = meta::int(&reported, "status.creationTime") {
         status["creationTime"] = Time::from_ms(ns / 1_000_000).to_rfc3339().into();

@@ -301,7 +301,8 @@ impl<'a> Choosers<'a> {
     }
 
     pub(super) fn add(&mut self, name: &str, template: impl FnOnce() -> Tree) {
-        let (hash, Chooser { cache, set, .. }) = (template_of(name), &self.present);
+        let hash = template_of(name);
+        let Chooser { cache, set, .. } = &self.present;
         let chooser = self.of_template(hash).cloned().unwrap_or_else(|| Chooser::new(cache, set, hash, template()));
         self.all.insert(name.to_owned(), chooser);
     }

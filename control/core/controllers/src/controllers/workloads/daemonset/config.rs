@@ -94,7 +94,8 @@ impl<'a> Round<'a> {
             let ledger = self.adopt(stored.clone(), history, &kept, &record.revision, &choices);
             let originals = self.originals(&ledger, &choices);
             let is_undone = meta::annotation(set, UNDONE) == Some(&record.attempt.to_string());
-            let (in_use, kept) = (&in_use, &kept);
+            let in_use = &in_use;
+            let kept = &kept;
             let input = Input {
                 template: self.hash,
                 status,
@@ -188,7 +189,8 @@ impl<'a> Round<'a> {
         let names: BTreeMap<Key, Name<'_>> = names.map(|name| (name.key(self.set), name)).collect();
         let pods = self.pods().filter(|pod| pod.label(REVISION_HASH) == Some(hash));
         let oldest_first: BTreeMap<_, _> = pods.map(|pod| ((pod.created, &pod.object.key), pod)).collect();
-        let (namespace, mut pins) = (&self.set.object.key.namespace, Pins::new());
+        let namespace = &self.set.object.key.namespace;
+        let mut pins = Pins::new();
         for (resource, copy) in oldest_first.into_values().flat_map(|pod| named_by(pod)) {
             let key = |name: &str| Key::new(resource, Arc::clone(namespace), name);
             let original = content(self.ctx.cache, &key(&copy)).and_then(|it| it.copy_of.as_deref());
@@ -204,7 +206,8 @@ impl<'a> Round<'a> {
         let mut ids: BTreeSet<&String> = choices.values().flatten().flat_map(|choice| &choice.objects).collect();
         ids.extend(ledger.revisions.values().flat_map(|pins| pins.keys()));
         let originals = ids.into_iter().filter_map(|id| {
-            let (name, original) = (Name::of(id), self.original(Name::of(id))?);
+            let name = Name::of(id);
+            let original = self.original(Name::of(id))?;
             let copy = |version: &str| name.copy(self.ctx.cache, self.set, version);
             // A missing copy and that of an exempt object are about to get the original's content.
             let own = ledger.latest(id).filter(|version| !version.is_empty());
@@ -248,7 +251,8 @@ impl<'a> Round<'a> {
     fn keep_copies(&self, pinned: BTreeMap<(&str, &str), bool>, history: &History<'_>, plan: &mut Plan) {
         let mut kept = BTreeSet::new();
         for ((id, version), is_used) in pinned {
-            let (name, original) = (Name::of(id), self.original(Name::of(id)));
+            let name = Name::of(id);
+            let original = self.original(Name::of(id));
             let key = name.copy_key(self.set, version);
             match (name.copy(self.ctx.cache, self.set, version), original) {
                 (Some(copy), _) => self.refresh(copy, original.filter(|it| it.is_exempt), plan),

@@ -52,7 +52,8 @@ impl<'a> Round<'a> {
 
     /// Creates the claims that Pods wait for, each from the template of the Pod's revision.
     pub(super) fn create_claims(&self, history: &History<'_>, plan: &mut Plan) {
-        let (set, mut claims) = (&self.set.object, BTreeMap::new());
+        let set = &self.set.object;
+        let mut claims = BTreeMap::new();
         let mut templates: BTreeMap<&str, Option<Tree>> = BTreeMap::new();
         // After a refusal, one claim is tried for all.
         let burst = if self.ctx.history.failures > 0 { 1 } else { BURST_MAX };

@@ -14,7 +14,11 @@ const STATUS_INTERVAL_MS: u64 = 100;
 
 impl Round<'_> {
     pub(super) fn write_status(&self, plan: &mut Plan) {
-        let (mut current, mut ready, mut available, mut updated, mut misplaced) = (0, 0, 0, 0, 0);
+        let mut current = 0;
+        let mut ready = 0;
+        let mut available = 0;
+        let mut updated = 0;
+        let mut misplaced = 0;
         for spot in &self.spots {
             // The oldest one speaks for the node.
             let Some(pod) = spot.pods.first() else { continue };

@@ -46,7 +46,8 @@ impl<'a> Round<'a> {
     /// Stops old pods that do not serve anyway, and others as long as few enough nodes are without.
     fn stop_first(&self, spots: &[&Spot<'a>]) -> Vec<&'a Arc<Pod>> {
         let mut unavailable = 0;
-        let (mut stop, mut candidates) = (Vec::new(), Vec::new());
+        let mut stop = Vec::new();
+        let mut candidates = Vec::new();
         for spot in spots.iter().filter(|spot| !spot.pods.is_empty()) {
             match self.pair(spot) {
                 Pair { new, .. } if spot.is_offline => {
@@ -88,7 +89,8 @@ impl<'a> Round<'a> {
     /// when the new one serves.
     fn start_first(&self, spots: &[&Spot<'a>], surge: usize) -> Vec<&'a str> {
         let mut under_way = 0;
-        let (mut start, mut candidates) = (Vec::new(), Vec::new());
+        let mut start = Vec::new();
+        let mut candidates = Vec::new();
         for spot in spots.iter().filter(|spot| spot.fit == Fit::Starts && !spot.is_offline) {
             match self.pair(spot) {
                 Pair { new: None, old: Some(old) } if self.is_available(old) => candidates.push(spot.name),

@@ -91,7 +91,8 @@ impl Round<'_> {
             let why = format!("The ControllerRevision {name} was deleted, so nodes get no new Pod before their wave");
             plan.notes.push(Note::warning(&self.set.object, "StableRevisionMissing", why));
         }
-        let (mut kept, mut placements) = (BTreeMap::new(), BTreeMap::new());
+        let mut kept = BTreeMap::new();
+        let mut placements = BTreeMap::new();
         let mut spots = std::mem::take(&mut self.spots);
         for (spot, order) in spots.iter_mut().zip(orders) {
             let Some(node) = self.ctx.cache.named::<Node>(spot.name) else { continue };
@@ -242,7 +243,8 @@ impl Round<'_> {
         }
         // A slow pull or mount is no failure, and the status of a node that has just lost power says nothing.
         let is_overdue = |pod: &Pod| {
-            let (tree, heard) = (pod.object.tree(), self.ctx.cache.renewed(spot.name));
+            let tree = pod.object.tree();
+            let heard = self.ctx.cache.renewed(spot.name);
             pod.phase == Phase::Running && !is_waiting(&tree, "ContainerCreating") && !is_in_time(&tree, heard)
         };
         let fails = |pod: &Pod| {
@@ -333,7 +335,8 @@ fn failure(pod: &Pod) -> Option<String> {
     if pod.deleting() || (pod.restarts == 0 && pod.ready()) {
         return None;
     }
-    let (name, status) = (&pod.object.key.name, pod.object.part("status"));
+    let name = &pod.object.key.name;
+    let status = pod.object.part("status");
     if pod.phase == Phase::Failed {
         return Some(format!("Pod {name} has failed. {}", meta::text(&status, "message")).trim_end().to_owned());
     }
@@ -342,7 +345,8 @@ fn failure(pod: &Pod) -> Option<String> {
     let inits = inits.filter(|init| meta::int(init, "lastState.terminated.exitCode").is_some_and(|code| code != 0));
     inits.chain(meta::list(&status, "containerStatuses")).find_map(|container| {
         let end = meta::at(container, "lastState.terminated")?;
-        let (reason, code) = (meta::text(end, "reason"), meta::int(end, "exitCode").unwrap_or(0));
+        let reason = meta::text(end, "reason");
+        let code = meta::int(end, "exitCode").unwrap_or(0);
         let container = meta::text(container, "name");
         (!ended_with_agent(end))
             .then(|| format!("container {container} of Pod {name} exited with code {code} ({reason})"))

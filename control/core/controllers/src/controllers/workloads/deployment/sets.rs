@@ -57,7 +57,8 @@ impl Rollout<'_> {
             }
             return;
         };
-        let (mut change, annotations) = (SetChange::default(), set.object.only(ANNOTATIONS));
+        let mut change = SetChange::default();
+        let annotations = set.object.only(ANNOTATIONS);
         if set.revision < revision {
             change.annotations.insert(annotation::REVISION, revision.to_string());
             if set.marks != Marks::default() {
@@ -152,7 +153,8 @@ impl Rollout<'_> {
     /// Decides how many replicas a set is to have.
     pub(super) fn resize(&mut self, set: &ReplicaSet, replicas: i64) {
         let before = self.wanted(set);
-        let (desired, max) = (self.deployment.replicas, self.deployment.replicas + self.deployment.max_surge);
+        let desired = self.deployment.replicas;
+        let max = self.deployment.replicas + self.deployment.max_surge;
         if before == replicas && set.desired == Some(desired) && set.max == Some(max) {
             return;
         }
@@ -202,7 +204,8 @@ impl Rollout<'_> {
         let mut changes = std::mem::take(&mut self.changes);
         for set in &self.sets {
             let Some(mut change) = changes.remove(set.uid()) else { continue };
-            let (before, after) = (set.replicas, change.replicas.unwrap_or(set.replicas));
+            let before = set.replicas;
+            let after = change.replicas.unwrap_or(set.replicas);
             let direction = if before < after { "up" } else { "down" };
             let message = format!("Scaled {direction} replica set {} from {before} to {after}", set.name());
             let scaled = || Note::normal(&self.deployment.object, "ScalingReplicaSet", message);

@@ -196,19 +196,23 @@ impl Rollout<'_> {
         if is_new(|pod| pod.doubt == Some(Doubt::ClientsGiveUp)) {
             return Some("clients give up waiting for the new pods, but not for the old ones".to_owned());
         }
-        let (requests, errors) = (self.measure(HTTP_METRICS[0]), self.measure(HTTP_ERRORS));
-        let (requests, errors) = (requests?, errors?);
+        let requests = self.measure(HTTP_METRICS[0]);
+        let errors = self.measure(HTTP_ERRORS);
+        let requests = requests?;
+        let errors = errors?;
         let pods = |uids: &mut dyn Iterator<Item = &str>| -> BTreeSet<String> {
             uids.flat_map(|uid| self.ctx.cache.pods_of(uid)).map(|pod| pod.object.key.name.to_string()).collect()
         };
-        let (new, old) = (pods(&mut std::iter::once(new.uid())), pods(&mut old.iter().map(String::as_str)));
+        let new = pods(&mut std::iter::once(new.uid()));
+        let old = pods(&mut old.iter().map(String::as_str));
         let share = |pods: &BTreeSet<String>| {
             let sum = |values: &[(String, i64)]| -> i64 {
                 values.iter().filter(|(pod, _)| pods.contains(pod)).map(|(_, milli)| *milli).sum()
             };
             sum(&errors) as f64 / sum(&requests).max(1) as f64
         };
-        let (new, old) = (share(&new), share(&old));
+        let new = share(&new);
+        let old = share(&old);
         let words = || {
             format!(
                 "{:.0} % of requests to the new pods failed, and {:.0} % of those to the old ones",
@@ -221,7 +225,8 @@ impl Rollout<'_> {
 
     /// Of the pods of some sets, how many have failed or were restarted, and how many there are.
     fn failed<'b>(&self, sets: impl Iterator<Item = &'b str>) -> (i64, i64) {
-        let (mut failed, mut all) = (0, 0);
+        let mut failed = 0;
+        let mut all = 0;
         for pod in sets.flat_map(|uid| self.ctx.cache.pods_of(uid)).filter(|pod| !pod.deleting()) {
             all += 1;
             failed += i64::from(pod.restarts > 0 || pod.phase == Phase::Failed);

@@ -11,7 +11,8 @@ impl Indexes {
     pub(super) fn parse(text: &str, end: i64) -> Self {
         let range = |part: &str| {
             let (first, last) = part.split_once('-').unwrap_or((part, part));
-            let (first, last): (i64, i64) = (first.parse().ok()?, last.parse().ok()?);
+            let first: i64 = first.parse().ok()?;
+            let last: i64 = last.parse().ok()?;
             (0 <= first && first <= last && first < end).then(|| (first, last.min(end - 1)))
         };
         Self::of(text.split(',').filter_map(range).collect())

@@ -47,7 +47,8 @@ fn exit_code<'a>(pod: &'a Tree, wanted: &Tree) -> Option<(&'a str, i64)> {
     let listed = |code: i64| meta::list(wanted, "values").iter().any(|value| value.as_i64() == Some(code));
     let is_in = meta::text(wanted, "operator") == "In";
     statuses.iter().flat_map(|path| meta::list(pod, path)).find_map(|status| {
-        let (name, code) = (meta::text(status, "name"), meta::int(status, "state.terminated.exitCode")?);
+        let name = meta::text(status, "name");
+        let code = meta::int(status, "state.terminated.exitCode")?;
         let matches = code != 0 && (only.is_empty() || only == name) && listed(code) == is_in;
         matches.then_some((name, code))
     })

@@ -205,7 +205,8 @@ mod tests {
 
     #[test]
     fn failures_in_a_row_double_the_wait() {
-        let (last, now) = (Time::from_secs(100), Time::from_secs(104));
+        let last = Time::from_secs(100);
+        let now = Time::from_secs(104);
         for (failures, wait_s) in [(0, 0), (1, 6), (2, 16), (3, 36), (7, 596), (900, 596)] {
             assert_eq!(left_ms(failures, Some(last), now), wait_s * 1000, "{failures}");
         }

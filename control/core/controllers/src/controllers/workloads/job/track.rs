@@ -160,7 +160,8 @@ fn write_counts(round: &mut Round<'_>, ledger: &Ledger<'_>, (successes, failures
 
 fn write_pods(round: &mut Round<'_>) {
     let ready = length(round.active.iter().filter(|pod| pod.ready()).count());
-    let (active, tree) = (length(round.active.len()), &mut round.tree);
+    let active = length(round.active.len());
+    let tree = &mut round.tree;
     meta::set_or_remove(tree, "status.active", (active != 0).then_some(active));
     meta::set(tree, "status.ready", ready);
     meta::set(tree, "status.terminating", round.terminating);
@@ -171,7 +172,8 @@ fn write_pods(round: &mut Round<'_>) {
 
 /// Tells whether the job is suspended. Its deadline counts from the last time that it was resumed.
 fn write_suspension(round: &mut Round<'_>, verdict: Option<&Verdict>) -> Vec<Note> {
-    let (job, now) = (round.job, round.ctx.now.to_rfc3339());
+    let job = round.job;
+    let now = round.ctx.now.to_rfc3339();
     let was = condition(&round.tree, "Suspended").map(|found| meta::text(found, "status") == "True");
     if verdict.is_some() || job.object.index.deleting || was.unwrap_or(false) == job.suspended {
         return Vec::new();
@@ -189,7 +191,8 @@ fn write_suspension(round: &mut Round<'_>, verdict: Option<&Verdict>) -> Vec<Not
 
 /// Announces how the job ends, and ends it once all pods are counted and gone.
 fn write_verdict(round: &mut Round<'_>, verdict: &Verdict, is_done: bool) -> Option<Note> {
-    let (job, now) = (round.job, round.ctx.now.to_rfc3339());
+    let job = round.job;
+    let now = round.ctx.now.to_rfc3339();
     let (announced, last) = verdict.conditions();
     if condition(&round.tree, announced).is_none() {
         set_condition(&mut round.tree, tell(announced, "True", verdict.reason, &verdict.message, &now));

@@ -77,7 +77,8 @@ fn by_limits(round: &Round<'_>, plan: &mut Plan) -> Option<Verdict> {
     if round.failed > job.backoff_limit || has_restarted_too_often(round) {
         return Some(Verdict::failure("BackoffLimitExceeded", "Job has reached the specified backoff limit"));
     }
-    let (deadline_s, started) = (job.deadline_s.filter(|_| !job.suspended)?, job.started?);
+    let deadline_s = job.deadline_s.filter(|_| !job.suspended)?;
+    let started = job.started?;
     let left_ms = (started + deadline_s.saturating_mul(1000)).ms_since(round.ctx.now);
     if left_ms == 0 {
         return Some(Verdict::failure("DeadlineExceeded", "Job was active longer than specified deadline"));
@@ -107,7 +108,8 @@ fn by_indexes(round: &Round<'_>) -> Option<Verdict> {
     if !round.job.indexed {
         return None;
     }
-    let (succeeded, completions) = (&round.succeeded_indexes, round.completions());
+    let succeeded = &round.succeeded_indexes;
+    let completions = round.completions();
     if let Some(failed) = round.failed_indexes.as_ref().map(super::indexes::Indexes::len) {
         if round.job.max_failed_indexes.is_some_and(|max| failed > max) {
             let words = "Job has exceeded the specified maximal number of failed indexes";

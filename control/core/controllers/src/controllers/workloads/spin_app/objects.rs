@@ -117,7 +117,8 @@ pub(super) fn service(app: &Tree) -> Tree {
 }
 
 fn object(app: &Tree, [api_version, kind]: [&str; 2], spec: Tree) -> Tree {
-    let (name, namespace) = (meta::name(app), meta::namespace(app));
+    let name = meta::name(app);
+    let namespace = meta::namespace(app);
     let metadata = json!({"name": name, "namespace": namespace, "labels": {NAME_LABEL: name}});
     json!({"apiVersion": api_version, "kind": kind, "metadata": metadata, "spec": spec})
 }

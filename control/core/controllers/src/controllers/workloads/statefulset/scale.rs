@@ -101,7 +101,8 @@ impl Round<'_> {
         let former = i64::try_from(place).unwrap_or(i64::MAX) < self.set.partition && !self.set.on_delete;
         let revision = if former { self.former } else { self.present };
         let tree = member::of(self.set, revision, self.ordinal(place));
-        let (set, name) = (self.set.name(), meta::name(&tree).to_owned());
+        let set = self.set.name();
+        let name = meta::name(&tree).to_owned();
         let done = format!("Create Pod {name} in StatefulSet {set} successful");
         let refused = format!("Create Pod {name} in StatefulSet {set} failed error: ");
         plan.writes.push(Planned {
@@ -112,7 +113,8 @@ impl Round<'_> {
     }
 
     pub(super) fn stop(&self, pod: &Pod, plan: &mut Plan) {
-        let (set, name) = (self.set.name(), &pod.object.key.name);
+        let set = self.set.name();
+        let name = &pod.object.key.name;
         let done = format!("Delete Pod {name} in StatefulSet {set} successful");
         let refused = format!("Delete Pod {name} in StatefulSet {set} failed error: ");
         plan.writes.push(Planned {

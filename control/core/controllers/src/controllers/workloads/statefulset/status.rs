@@ -15,9 +15,11 @@ impl Round<'_> {
         let count =
             |test: &dyn Fn(&Pod) -> bool| i64::try_from(self.pods().filter(|pod| test(pod)).count()).unwrap_or(0);
         let of = |revision: &str| count(&|pod| !pod.deleting() && revision_of(pod) == revision);
-        let (replicas, ready) = (count(&|_| true), count(&|pod| pod.ready()));
+        let replicas = count(&|_| true);
+        let ready = count(&|pod| pod.ready());
         let available = count(&|pod| pod.available(set.min_ready_s, self.ctx.now));
-        let (updated, present) = (of(self.present.name()), self.present.name());
+        let updated = of(self.present.name());
+        let present = self.present.name();
         let is_done = !set.on_delete && [updated, ready, replicas] == [set.replicas; 3];
         let (current, former) = if is_done { (updated, present) } else { (of(self.former.name()), self.former.name()) };
         let old = set.object.tree();

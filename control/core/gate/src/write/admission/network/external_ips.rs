@@ -23,7 +23,8 @@ pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<Stri
     if meta::list(tree, FIELD).is_empty() {
         return Ok(Vec::new());
     }
-    let (mut warnings, mut faults) = (vec![DEPRECATED.to_owned()], Faults::new());
+    let mut warnings = vec![DEPRECATED.to_owned()];
+    let mut faults = Faults::new();
     let had: BTreeSet<IpAddr> = old.into_iter().flat_map(external_ips).map(|(_, ip)| ip).collect();
     if combinations(tree) > EXTERNAL_PORTS_MAX.max(old.map_or(0, combinations)) {
         let why = format!("the number of addresses times the number of ports may not exceed {EXTERNAL_PORTS_MAX}");
@@ -50,7 +51,8 @@ pub(super) fn check_owners(
     added: &[&Claim],
     index: &PortIndex,
 ) -> Result<(), ApiError> {
-    let (view, own) = (attributes.ctx.view, meta::namespace(tree));
+    let view = attributes.ctx.view;
+    let own = meta::namespace(tree);
     let added: BTreeSet<Frontend> =
         added.iter().filter(|claim| claim.usage == Usage::ExternalIp).map(|claim| claim.at).collect();
     let ips: BTreeSet<IpAddr> = added.iter().filter_map(|at| at.address).collect();

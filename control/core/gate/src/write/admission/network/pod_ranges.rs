@@ -16,7 +16,8 @@ const FENCE_MS: u64 = 3_600_000;
 
 /// The valid Pod ranges of a stored Node, including the extra ones.
 pub(crate) fn of_node(node: &Object) -> BTreeSet<Cidr> {
-    let (spec, metadata) = (node.part("spec"), node.metadata());
+    let spec = node.part("spec");
+    let metadata = node.metadata();
     parsed(texts(&spec).chain(extra(&metadata)))
 }
 
@@ -54,7 +55,8 @@ pub(crate) fn claim(attributes: &Attributes<'_>, node: &mut Tree, _: &mut Rng) -
     let Attributes { ctx, kind, old, .. } = *attributes;
     let had: BTreeSet<&str> = old.into_iter().flat_map(|old| texts(&old["spec"]).chain(extra(old))).collect();
     let added: BTreeSet<&str> = texts(&node["spec"]).chain(extra(node)).filter(|text| !had.contains(text)).collect();
-    let (cluster, all) = (ctx.services.pod_ranges(), parsed(texts(&node["spec"])));
+    let cluster = ctx.services.pod_ranges();
+    let all = parsed(texts(&node["spec"]));
     let mut ops = Vec::new();
     for text in added {
         let is_extra = texts(&node["spec"]).all(|own| own != text);

@@ -45,7 +45,8 @@ pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<Stri
 pub(crate) fn claim(attributes: &Attributes<'_>, tree: &mut Tree, rng: &mut Rng) -> Result<Vec<Op>, ApiError> {
     let turn = claims::take_turn(attributes.ctx);
     let survey = Survey::new(attributes, tree);
-    let (mut ops, mut adds) = (Vec::new(), false);
+    let mut ops = Vec::new();
+    let mut adds = false;
     match survey.kind {
         None => ops = service::claim(attributes, tree, rng, &|proto, port| survey.table().is_free(proto, port))?,
         Some(_) => adds = survey.attach(tree) | routes::date_added_hosts(attributes, tree),
@@ -101,7 +102,8 @@ impl<'a> Survey<'a> {
     /// Returns the object's claims with their dates, and whether it adds any.
     fn review(&self, tree: &Tree) -> Result<(Vec<Claim>, bool), ApiError> {
         let Attributes { ctx, old, .. } = *self.attributes;
-        let (before, mut claims) = (old.map(|old| self.claims_of(old)).unwrap_or_default(), self.claims_of(tree));
+        let before = old.map(|old| self.claims_of(old)).unwrap_or_default();
+        let mut claims = self.claims_of(tree);
         let added = Dates::keep(&before, &mut claims);
         if added.is_empty() {
             return Ok((claims, false));

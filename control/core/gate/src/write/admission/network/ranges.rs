@@ -111,7 +111,8 @@ impl ServiceRanges {
 
     /// Whether a Service has an address from a deleted ServiceCIDR that no other range covers.
     pub(crate) fn is_needed(&self, service_cidr: &Tree, view: &dyn View) -> bool {
-        let (own, others) = (self.usable(service_cidr), ["IPv4", "IPv6"].map(|family| self.allocatable(family, view)));
+        let own = self.usable(service_cidr);
+        let others = ["IPv4", "IPv6"].map(|family| self.allocatable(family, view));
         let is_only_own = |ip: IpAddr| {
             own.iter().any(|range| range.contains(ip)) && !others.iter().flatten().any(|range| range.has(ip))
         };

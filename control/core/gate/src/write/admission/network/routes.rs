@@ -65,7 +65,8 @@ pub(super) fn latest_host(view: &dyn View, set: &Tree) -> Option<Time> {
 /// Refuses the faults that a write introduces. Those that the object had before are warnings, so that it stays updatable.
 pub(crate) fn admit(attributes: &Attributes<'_>, tree: &Tree) -> Result<Vec<String>, ApiError> {
     let Some(kind) = kind_of(attributes) else { return Ok(Vec::new()) };
-    let (view, summary) = (attributes.ctx.view, Summary::read(kind, tree));
+    let view = attributes.ctx.view;
+    let summary = Summary::read(kind, tree);
     let refuse = |problem: &Problem| ApiError::refused(&kind.stored(), meta::name(tree), &problem.message);
     let mut related = related(view, kind, &summary.hosts, tree);
     let problems = related.review(kind, tree);

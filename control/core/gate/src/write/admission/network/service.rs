@@ -75,7 +75,8 @@ fn check_unallocated(ranges: &ServiceRanges, tree: &Tree, old: Option<&Tree>, fa
 }
 
 fn out_of_range(ranges: &ServiceRanges, path: String, number: i64) -> Fault {
-    let (low, high) = (ranges.node_port_min, ranges.node_port_max);
+    let low = ranges.node_port_min;
+    let high = ranges.node_port_max;
     Fault::invalid(
         path,
         number,
@@ -188,7 +189,8 @@ fn allocate_addresses(
     faults: &mut Faults,
 ) {
     let Attributes { ctx, old, .. } = *attributes;
-    let (api, dns) = (ctx.services.api_address(), ctx.services.dns_address());
+    let api = ctx.services.api_address();
+    let dns = ctx.services.dns_address();
     let is_taken = |ip: IpAddr| is_taken(&address_claim(ip));
     let is_reserved = |ip: IpAddr| {
         let name = (meta::namespace(tree), meta::name(tree));
@@ -266,7 +268,9 @@ fn allocate_node_ports(
     rng: &mut Rng,
     faults: &mut Faults,
 ) {
-    let (wants_ports, wants_health, health) = (needs_node_ports(tree), needs_health_port(tree), health_port(tree));
+    let wants_ports = needs_node_ports(tree);
+    let wants_health = needs_health_port(tree);
+    let health = health_port(tree);
     if !wants_ports && !wants_health {
         return;
     }
@@ -281,7 +285,8 @@ fn allocate_node_ports(
         }
         is_free
     };
-    let (low, high) = (i64::from(ranges.node_port_min), i64::from(ranges.node_port_max));
+    let low = i64::from(ranges.node_port_min);
+    let high = i64::from(ranges.node_port_max);
     let mut none = Vec::new();
     let ports = meta::at_mut(tree, "spec.ports").and_then(Tree::as_array_mut).filter(|_| wants_ports);
     let ports = ports.unwrap_or(&mut none);

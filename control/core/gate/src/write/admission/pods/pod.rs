@@ -103,7 +103,8 @@ pub fn bind(ctx: &Context<'_>, kind: &Kind, name: Name<'_>, binding: &Tree) -> R
         "" => {}
         taken => return refuse(format!("pod {} is already assigned to node \"{taken}\"", name.name)),
     }
-    let (node_name, conditions) = (Tree::from(node), scheduled(&old, ctx.now));
+    let node_name = Tree::from(node);
+    let conditions = scheduled(&old, ctx.now);
     let mut parts = vec![(NODE, &node_name), ("status.conditions", &conditions)];
     let mut pod;
     if meta::annotations(binding).next().is_some() {

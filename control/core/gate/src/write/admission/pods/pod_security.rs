@@ -70,7 +70,8 @@ fn policy(namespace: &Tree, faults: &mut Faults) -> Policy {
     let path = Path::root("metadata.labels");
     let mut read = |mode: &str, unreadable: Level| {
         let mut wanted = Wanted { level: Level::Privileged, version: Version(None) };
-        let (label, version) = (format!("{PREFIX}{mode}"), format!("{PREFIX}{mode}-version"));
+        let label = format!("{PREFIX}{mode}");
+        let version = format!("{PREFIX}{mode}-version");
         let given = meta::label(namespace, &label);
         match given {
             None | Some("privileged") => {}
@@ -212,7 +213,8 @@ fn existing_pods(attributes: &Attributes<'_>, namespace: &str, wanted: Wanted) -
     }
     let mut warnings = Vec::new();
     if pods.len() > PODS_MAX {
-        let (checked, all) = (PODS_MAX, pods.len());
+        let checked = PODS_MAX;
+        let all = pods.len();
         let words =
             format!("new PodSecurity enforce level only checked against the first {checked} of {all} existing pods");
         warnings.push(words);

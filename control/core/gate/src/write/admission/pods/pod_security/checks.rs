@@ -367,7 +367,8 @@ fn restricted_volumes(pod: &Pod<'_>) -> Found {
     let types = Vec::from_iter(bad.iter().map(|(_, source)| source.as_str()).collect::<BTreeSet<_>>());
     let verb = if names.len() == 1 { "uses" } else { "use" };
     let words = || {
-        let (volumes, types_of) = (plural("volume", &names), plural("restricted volume type", &types));
+        let volumes = plural("volume", &names);
+        let types_of = plural("restricted volume type", &types);
         format!("{volumes} {} {verb} {types_of} {}", quoted(&names), quoted(&types))
     };
     (!bad.is_empty()).then(|| ("restricted volume types", words()))
