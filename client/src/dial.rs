@@ -127,8 +127,8 @@ fn handshake<'a>(
             choice.keep_alive.map_or((KEEP_ALIVE, KEEP_ALIVE), |slow| (slow.ping, SLOW_PING_TIMEOUT));
         let io = Gather::new(tls);
         let received = Arc::<AtomicUsize>::default();
-        let crew = InlineExecutor::default();
-        let handshake = http2::Builder::new(crew.clone())
+        let executor = InlineExecutor::default();
+        let handshake = http2::Builder::new(executor.clone())
             .timer(hyper_util::rt::TokioTimer::new())
             .initial_stream_window_size(windows.stream_bytes)
             .initial_connection_window_size(windows.connection_bytes)
@@ -140,7 +140,7 @@ fn handshake<'a>(
         // The connection's task ends by itself when the last sender, kept by the client and by requests, is gone.
         let url = server.url.clone();
         let task = tokio::spawn(async move {
-            if let Err(err) = io.driving(crew.driving(connection)).await {
+            if let Err(err) = io.driving(executor.driving(connection)).await {
                 tracing::debug!(server = url, %err, "the connection to the API server ended");
             }
         });

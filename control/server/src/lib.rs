@@ -44,7 +44,7 @@
 //! | audit log (a thread) | at stop, when its queue is written | reports lost events as a failing duty; a full queue drops events |
 //! | feeds | at stop; idle until a node of a site connects | rebuilds its catalog; the nodes resume |
 //! | expiry sweep | at stop | the next sweep retries |
-//! | members, health, peers, addresses, removal, strangers, images, backups, restore, certificate, CA, encryption, hardening, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
+//! | members, health, peers, addresses, removal, foreign peers, images, backups, restore, certificate, CA, encryption, hardening, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
 //! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client retries |
 //!
 //! # Invariants

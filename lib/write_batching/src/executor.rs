@@ -29,10 +29,10 @@ impl InlineExecutor {
         self.0.lock()
     }
 
-    /// Runs a future and, in the same task, all that is given to the crew. Ends when all of it has ended. The future is
+    /// Runs a future and, in the same task, all that is given to the executor. Ends when all of it has ended. The future is
     /// dropped when it ends: others may wait for what it holds, as a connection does for the last of its users.
     pub fn driving<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
-        let crew = self.clone();
+        let executor = self.clone();
         async move {
             let mut future = pin!(Some(future));
             let mut output = None;
@@ -40,14 +40,14 @@ impl InlineExecutor {
             // that is never ready it does so only when there is more to do.
             let mut work = FuturesUnordered::from_iter([std::future::pending().boxed()]);
             let turn = |cx: &mut Context<'_>| {
-                crew.lock().is_polled = true;
+                executor.lock().is_polled = true;
                 if let Some(running) = future.as_mut().as_pin_mut()
                     && let Poll::Ready(ended) = running.poll(cx)
                 {
                     output = Some(ended);
                     future.set(None);
                 }
-                crew.go_on(cx, &mut work);
+                executor.go_on(cx, &mut work);
                 if work.len() > 1 {
                     return Poll::Pending;
                 }
@@ -97,13 +97,13 @@ mod tests {
 
     #[tokio::test]
     async fn all_that_is_given_runs_and_is_waited_for() {
-        let crew = InlineExecutor::default();
+        let executor = InlineExecutor::default();
         let before = oneshot::channel();
         let inside = oneshot::channel();
         let nested = oneshot::channel();
-        crew.execute(async move { before.0.send("before").unwrap() });
-        let giver = crew.clone();
-        let driven = crew.driving(async move {
+        executor.execute(async move { before.0.send("before").unwrap() });
+        let giver = executor.clone();
+        let driven = executor.driving(async move {
             giver.clone().execute(async move {
                 tokio::task::yield_now().await;
                 giver.execute(async move { nested.0.send("nested").unwrap() });
@@ -117,15 +117,15 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_given_from_another_task_wakes_the_crew() {
-        let crew = InlineExecutor::default();
+    async fn what_is_given_from_another_task_wakes_the_executor() {
+        let executor = InlineExecutor::default();
         let (stop, stopped) = oneshot::channel();
-        let driven = tokio::spawn(crew.driving(stopped));
+        let driven = tokio::spawn(executor.driving(stopped));
         for _ in 0..3 {
-            // The crew sleeps now.
+            // The executor sleeps now.
             tokio::task::yield_now().await;
             let (done, told) = oneshot::channel();
-            crew.execute(async move { done.send(()).unwrap() });
+            executor.execute(async move { done.send(()).unwrap() });
             told.await.unwrap();
         }
         stop.send(()).unwrap();
@@ -134,22 +134,22 @@ mod tests {
 
     #[test]
     fn what_the_future_held_goes_when_it_ends() {
-        let crew = InlineExecutor::default();
+        let executor = InlineExecutor::default();
         let (held, gone) = oneshot::channel::<()>();
-        crew.execute(async move { assert!(gone.await.is_err()) });
-        let driven = crew.driving(std::future::poll_fn(move |_| Poll::Ready(held.is_closed())));
+        executor.execute(async move { assert!(gone.await.is_err()) });
+        let driven = executor.driving(std::future::poll_fn(move |_| Poll::Ready(held.is_closed())));
         assert_eq!(driven.now_or_never(), Some(false));
     }
 
     #[tokio::test]
     async fn a_panic_ends_only_its_own_future() {
-        let crew = InlineExecutor::default();
+        let executor = InlineExecutor::default();
         let (done, told) = oneshot::channel();
-        crew.execute(async { panic!("on purpose") });
-        crew.execute(async move {
+        executor.execute(async { panic!("on purpose") });
+        executor.execute(async move {
             tokio::task::yield_now().await;
             done.send(()).unwrap();
         });
-        assert!(crew.driving(told).await.is_ok());
+        assert!(executor.driving(told).await.is_ok());
     }
 }

@@ -299,17 +299,17 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_writer_in_a_crew_is_woken_when_all_has_left() {
+    async fn a_writer_in_an_executor_is_woken_when_all_has_left() {
         let (near, mut far) = tokio::io::duplex(1000);
         let gather = Gather::new(near);
-        let crew = InlineExecutor::default();
+        let executor = InlineExecutor::default();
         let mut writer = gather.clone();
-        crew.execute(async move {
+        executor.execute(async move {
             writer.write_all(&vec![1; 3 * KEPT_BYTES_MAX]).await.unwrap();
             writer.shutdown().await.unwrap();
         });
         let mut read = Vec::new();
-        let (_, read) = tokio::join!(gather.driving(crew.driving(async {})), far.read_to_end(&mut read));
+        let (_, read) = tokio::join!(gather.driving(executor.driving(async {})), far.read_to_end(&mut read));
         assert_eq!(read.unwrap(), 3 * KEPT_BYTES_MAX);
     }
 

@@ -103,7 +103,7 @@ struct Inner {
     /// The settings of accepted connections.
     accepting: Arc<TransportConfig>,
     accepted: Mutex<mpsc::Receiver<Connection>>,
-    strangers: watch::Receiver<u64>,
+    foreign_peers: watch::Receiver<u64>,
     readers: Readers,
     acceptor: JoinHandle<()>,
     sweeper: JoinHandle<()>,
@@ -152,9 +152,9 @@ impl Endpoint {
         let (endpoint, socket) = open().map_err(|error| QuicError::Bind { addr, reason: error.to_string() })?;
         #[expect(clippy::disallowed_methods, reason = "only authenticated nodes get in, and each is handed to a task")]
         let (sender, accepted) = mpsc::channel(ACCEPTED_MAX);
-        let (count, strangers) = watch::channel(0);
+        let (count, foreign_peers) = watch::channel(0);
         let readers = Readers::default();
-        let callers = Callers { accepted: sender, strangers: count, readers: readers.clone() };
+        let callers = Callers { accepted: sender, foreign_peers: count, readers: readers.clone() };
         let address = watch::Sender::new(None);
         let acceptor = tokio::spawn(boxed(accept(endpoint.clone(), address.subscribe(), place, callers)));
         let sweeper = tokio::spawn(boxed(readers.clone().watch()));
@@ -168,7 +168,7 @@ impl Endpoint {
             address,
             accepting,
             accepted,
-            strangers,
+            foreign_peers,
             readers,
             acceptor,
             sweeper,
@@ -323,9 +323,9 @@ impl Endpoint {
         self.0.accepted.lock().await.recv().await.inspect(|connection| self.socket().tunnels().attach(connection))
     }
 
-    /// How many have called so far who believe another CA than this endpoint: they belong to another cluster.
-    pub fn strangers(&self) -> watch::Receiver<u64> {
-        self.0.strangers.clone()
+    /// Returns the number of callers so far that trust a different CA, and so belong to another cluster.
+    pub fn foreign_peers(&self) -> watch::Receiver<u64> {
+        self.0.foreign_peers.clone()
     }
 
     /// Ends all connections and accepts none any more.
@@ -453,7 +453,7 @@ fn transport(idle: Duration, keep_alive: Duration) -> TransportConfig {
 #[derive(Clone)]
 struct Callers {
     accepted: mpsc::Sender<Connection>,
-    strangers: watch::Sender<u64>,
+    foreign_peers: watch::Sender<u64>,
     readers: Readers,
 }
 
@@ -491,12 +491,12 @@ async fn accept(
 }
 
 async fn handshake(incoming: quinn::Incoming, callers: Callers) {
-    let Callers { accepted, strangers, readers } = callers;
+    let Callers { accepted, foreign_peers, readers } = callers;
     let from = incoming.remote_address();
     let (connecting, driver) = with_driver(|| incoming.accept());
     let made = match tokio::time::timeout(HANDSHAKE, async { connecting?.await }).await {
         Ok(Err(error)) if is_strange(&error) => {
-            strangers.send_modify(|count| *count += 1);
+            foreign_peers.send_modify(|count| *count += 1);
             // They call again and again; the owner of the endpoint says it once, in words.
             return tracing::debug!(%from, %error, "rejected a connection from another cluster");
         }

@@ -17,7 +17,7 @@ use dhow_tasks::Stop;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::faults::{ADDRESS_PROBLEM, Faults, Raised};
+use crate::status::faults::{ADDRESS_PROBLEM, Faults, Raised};
 use home::Home;
 pub use routes::address_towards;
 pub(crate) use routes::{address_of_route, addresses_of, authority, both_addresses, own_address, resolve};

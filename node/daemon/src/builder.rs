@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::address::{address_of_interface, address_of_node};
-use crate::compiler::{self, Limits};
+use crate::code::compiler::{self, Limits};
 use crate::config::member::{Member, TokenSource};
 use crate::config::settings::{Addresses, Settings};
 use crate::config::{Compile, parse_label};

@@ -2,6 +2,7 @@
 
 pub(crate) mod control_nodes;
 pub(crate) mod disconnection;
+pub(crate) mod feed;
 pub(crate) mod join;
 pub(crate) mod reconnects;
 pub(crate) mod register;

@@ -25,12 +25,12 @@ use dhow_tasks::Shares;
 use dhow_types::Chain;
 use tokio::sync::mpsc;
 
+use crate::collections::singleflight::Singleflight;
 use crate::images::access::ImageAccess;
 use crate::images::built_in::BuiltIn;
 use crate::images::file_programs::FilePrograms;
 use crate::images::toolbox::Toolbox;
 use crate::objects::ObjectReader;
-use crate::singleflight::Singleflight;
 
 /// Different images that are fetched at the same time; more would share the same line.
 const PULLS_MAX: usize = 8;

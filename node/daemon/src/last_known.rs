@@ -40,8 +40,8 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tokio::sync::{Notify, watch};
 
-use crate::compact_pod::compact;
 use crate::layout::Layout;
+use crate::pod_views::compact_pod::compact;
 use contact::Contact;
 use journal::{Journal, with_prefix};
 use secret_key::KeepSecrets;

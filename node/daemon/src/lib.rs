@@ -90,13 +90,18 @@
 //
 // | layer | module | state | purpose |
 // |---|---|---|---|
-// | 0, 1 | `address`, `layout`, `hardware` and others | | the machine, the data directory, small data structures |
+// | 0 | `code` | | compiles programs, or fetches their code from a control node |
+// | 0 | `collections`, `parts` | | small data structures; the parts of a minimal build |
+// | 0 | `hardware`, `layout` | `Hardware`, `Layout` | GPIO, I²C and serial ports; the data directory |
+// | 0 | `status` | `Counters`, `Faults` | what the node reports about itself |
+// | 1 | `accounting` | `SetUpMemory` | the machine's resources, and the disk and memory use of Pods |
+// | 1 | `address`, `pod_views` | | the node's address; values derived from a Pod |
 // | 2 | `last_known` | `LastKnown` | the saved state for offline starts |
 // | 3 | `events`, `objects` | `Recorder`, `ObjectReader` | writes Events; reads ConfigMaps, Secrets and claims |
 // | 3 | `logs` | `Logs` | reads, retains, searches and exports container logs |
 // | 4 | `images` | `Images` | pulls images and loads their programs |
 // | 5 | `volumes` | `Mounter` | sets up the volumes of a Pod and the files of a container |
-// | 6 | `cluster` | `ControlNodes`, `Registration` | joining, the Node object, the certificate, control links |
+// | 6 | `cluster` | `ControlNodes`, `Registration` | joining, the Node object, the certificate, links, the feed |
 // | 6 | `sandbox` | `Sandboxes`, `UsageMeters` | the table of Pods and containers, and their usage |
 // | 7 | `error` | `NodeError` | the errors of the public API |
 // | 8 | `update` | `Driver`, `StarterLink` | the starter, and the updates of the agent or an embedder's firmware |
@@ -134,33 +139,21 @@
 //   loss is counted (`logs/export.rs`).
 // * A container gets only the hardware that it requests. The node counts the units itself and does not rely on the
 //   scheduler. An embedder's interface without a resource name is open to all containers.
-// * The memory for a container's variables and mounted files is counted in `set_up_memory`.
+// * The memory for a container's variables and mounted files is counted in `accounting::set_up_memory`.
 // * The agent samples and scans only Pods that were recently awake.
 // * Deliberately absent: Wasm (`dhow-engine`), packet formats (`dhow-switch`), QUIC (`dhow-quic`).
 #![warn(missing_docs)]
 
-mod compiled;
-mod compiler;
-mod counters;
-mod faults;
-mod feed;
+mod code;
+mod collections;
 mod hardware;
-mod host;
-mod interner;
 mod layout;
-mod location;
-mod panics;
 mod parts;
-mod pod_census;
-mod set_up_memory;
-mod singleflight;
-mod small_map;
-mod state;
-mod workload;
+mod status;
 
+mod accounting;
 mod address;
-mod compact_pod;
-mod disk_use;
+mod pod_views;
 
 mod last_known;
 
@@ -199,8 +192,8 @@ pub use address::{address_of_interface, address_of_node, address_towards};
 pub use builder::{Builder, Stopped, termination};
 pub use cluster::join::{JoinError, JoinedIdentity, join, join_with_retry, joined_name};
 #[doc(hidden)]
-pub use compiler::Limits as CompilerLimits;
-pub use compiler::enable_compiler;
+pub use code::compiler::Limits as CompilerLimits;
+pub use code::compiler::enable_compiler;
 pub use config::options::StartOptions;
 pub use config::{Compile, Config, parse_label};
 pub use dhow_agent::eviction::Thresholds;
@@ -222,7 +215,7 @@ pub use hardware::parse_serial_port;
 pub use last_known::secret_key::KeepSecrets;
 pub use logs::{LogConfig, LogExport, parse_size};
 pub use node::{Node, SHUTDOWN_GRACE};
-pub use state::{NodeState, NodeWatch, PodState};
+pub use status::state::{NodeState, NodeWatch, PodState};
 pub use update::firmware::{Firmware, FirmwareSteps};
 pub use volumes::shares::Shares;
 

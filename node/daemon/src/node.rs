@@ -21,7 +21,7 @@ use crate::config::member::Member;
 use crate::layout::Layout;
 use crate::pods::Pods;
 use crate::pods::runner::{Drain, StopStep};
-use crate::state::NodeWatch;
+use crate::status::state::NodeWatch;
 use crate::update::contact::reaches;
 use resources::Network;
 use revocation::Revocation;

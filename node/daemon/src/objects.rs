@@ -14,11 +14,11 @@ use dhow_tasks::Shares;
 use dhow_types::Chain;
 use serde::de::DeserializeOwned;
 
+use crate::accounting::set_up_memory::{Reserved, SetUpMemory};
+use crate::collections::singleflight::Singleflight;
 use crate::last_known::contact::refusal_of;
 use crate::last_known::sources::{Source, volume_name};
 use crate::last_known::{LastKnown, content};
-use crate::set_up_memory::{Reserved, SetUpMemory};
-use crate::singleflight::Singleflight;
 
 /// Requests that are under way at the same time; the others are pods that need other objects, and wait.
 const READS_MAX: usize = 32;

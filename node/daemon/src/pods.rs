@@ -17,21 +17,21 @@ use std::sync::Arc;
 use dhow_client::Client;
 use tokio::sync::watch;
 
+use crate::cluster::feed::Feed;
 use crate::containers::Containers;
-use crate::counters::Counters;
 use crate::events::Recorder;
-use crate::feed::Feed;
 use crate::housekeeping::eviction::Monitor;
 use crate::last_known::LastKnown;
 use crate::layout::Layout;
-use crate::location::Location;
 use crate::logs::Logs;
-use crate::pod_census::PodCensus;
+use crate::pod_views::location::Location;
 use crate::pods::runner::{Drain, StopStep};
 use crate::pods::set_up::SandboxSetUp;
 use crate::sandbox::Sandboxes;
 use crate::sandbox::usage::UsageMeters;
-use crate::state::PodStates;
+use crate::status::counters::Counters;
+use crate::status::pod_census::PodCensus;
+use crate::status::state::PodStates;
 
 /// The inputs and outputs of the Pod loop, and the parts that it drives. They outlive a restart of the loop.
 pub(crate) struct Pods {

@@ -21,10 +21,10 @@ use dhow_switch::{HostPorts, PodNet, Traffic};
 use dhow_types::{IpPair, Uid};
 use parking_lot::{Mutex, MutexGuard};
 
-use crate::disk_use::DiskUse;
+use crate::accounting::disk_use::DiskUse;
+use crate::collections::small_map::SmallMap;
 use crate::hardware::Allocation;
 use crate::sandbox::usage::MeterSlot;
-use crate::small_map::SmallMap;
 use crate::volumes::set_up::PodVolumes;
 
 /// One pod that is set up.

@@ -15,7 +15,7 @@ use dhow_client::Client;
 use dhow_engine::Engine;
 use dhow_types::NodeName;
 
-use crate::feed::Feed;
+use crate::cluster::feed::Feed;
 use crate::layout::Layout;
 use crate::sandbox::Sandboxes;
 use crate::volumes::VolumeSizes;

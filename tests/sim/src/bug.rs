@@ -98,7 +98,7 @@ pub enum Bug {
     /// A rollout takes a lost device for one that has shut down in order.
     TrustedSilence,
     /// A rollout does not see what fails on a device before its update.
-    OverlookedAilment,
+    OverlookedProblem,
     /// The settings of devices are a part of the release, as in Dhow 0.6.
     SettingsInRelease,
     /// A rollout forgets that the settings of a device have changed since its release.
@@ -112,7 +112,7 @@ impl Bug {
     pub const OF_CHAIN: [Bug; 6] = [
         Bug::IgnoredShutdown,
         Bug::TrustedSilence,
-        Bug::OverlookedAilment,
+        Bug::OverlookedProblem,
         Bug::SettingsInRelease,
         Bug::ForgottenChange,
         Bug::ForgottenRelease,

@@ -153,7 +153,7 @@ impl Chain {
         match self.bug {
             Bug::IgnoredShutdown => Seen { activity: Activity::Running, ..seen },
             Bug::TrustedSilence if !seen.is_online => Seen { activity: Activity::Stopped, ..seen },
-            Bug::OverlookedAilment if !device.has_release() => Seen { health: Health::Good, ..seen },
+            Bug::OverlookedProblem if !device.has_release() => Seen { health: Health::Good, ..seen },
             _ => seen,
         }
     }
@@ -161,9 +161,9 @@ impl Chain {
     fn plan_pods(&self, seen: &[Seen]) -> (Status, Vec<bool>, Option<Time>) {
         let (stored, devices) = (&self.status.record, || self.devices.iter().zip(seen));
         let old = |device: &Device, seen: &Seen| (!device.has_release()).then_some((seen.health, None));
-        let ailments: Vec<Vec<String>> =
-            devices().map(|(device, seen)| pods::ailments(stored, &device.name, old(device, seen))).collect();
-        let members = devices().zip(&ailments).map(|((device, seen), ailments)| Member {
+        let problems: Vec<Vec<String>> =
+            devices().map(|(device, seen)| pods::problems(stored, &device.name, old(device, seen))).collect();
+        let members = devices().zip(&problems).map(|((device, seen), problems)| Member {
             name: &device.name,
             site: device.site,
             is_online: seen.is_online,
@@ -174,7 +174,7 @@ impl Chain {
                 false => seen.progress.clone(),
             },
             is_behind: false,
-            ailments,
+            problems,
             limits: &[],
         });
         let rollout = Rollout {
@@ -199,7 +199,7 @@ impl Chain {
             is_online: seen.is_online,
             activity: seen.activity,
             heard: seen.heard,
-            ailments: if seen.health == Health::Good { &[] } else { &till },
+            problems: if seen.health == Health::Good { &[] } else { &till },
             limits: &[],
             is_held: false,
             namespaces: None,

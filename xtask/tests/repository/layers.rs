@@ -64,8 +64,8 @@ fn members(metadata: &Value) -> Vec<Member> {
 fn faults(listed: &[&str], members: &[Member]) -> Vec<String> {
     let folders: BTreeMap<&str, &str> = members.iter().map(|member| (&*member.name, &*member.folder)).collect();
     let position = |name: &str| listed.iter().position(|listed| *listed == name);
-    let strangers = listed.iter().filter(|name| !folders.contains_key(*name));
-    let mut faults: Vec<String> = strangers.map(|name| format!("`{name}` is not a workspace member")).collect();
+    let unknown = listed.iter().filter(|name| !folders.contains_key(*name));
+    let mut faults: Vec<String> = unknown.map(|name| format!("`{name}` is not a workspace member")).collect();
     let mut folder_edges = BTreeSet::new();
     for Member { name, folder, dependencies } in members {
         let count = listed.iter().filter(|listed| *listed == name).count();

@@ -616,7 +616,7 @@ impl Cache {
     }
 
     /// Returns whether a node is offline, and its Site does not yet allow its Pods to be replaced.
-    pub(crate) fn is_excused(&self, node: &Node) -> bool {
+    pub(crate) fn is_in_offline_grace(&self, node: &Node) -> bool {
         self.is_offline_at_site(node) && evicts_by_condition(node).is_none()
     }
 

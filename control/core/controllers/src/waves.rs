@@ -39,7 +39,7 @@ pub(crate) fn windows(cache: &Cache) -> BTreeMap<&str, &Window> {
 }
 
 /// Returns whether a Pod that should keep running fails its work, or has had its time to become ready.
-pub(crate) fn ails(ctx: &Ctx<'_>, pod: &Pod) -> bool {
+pub(crate) fn is_unhealthy(ctx: &Ctx<'_>, pod: &Pod) -> bool {
     if pod.ready() {
         return pod.is_failing;
     }

@@ -10,7 +10,7 @@ pub(super) const FORMAT: u32 = 1;
 const RETRY: Backoff = Backoff::from_ms(10_000, 4 * 3_600_000);
 
 /// The failures that are not reported after a node has returned: its replicated volumes need time to get a primary.
-const EXCUSED_MAX: u32 = 3;
+const TOLERATED_MAX: u32 = 3;
 
 /// It is stored, and part of the member's status. Times are in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ impl Missed {
 #[derive(Debug, Default)]
 pub(super) struct Attempts {
     failures: u32,
-    excused: u32,
+    tolerated: u32,
     next: Time,
     why: String,
 }
@@ -66,7 +66,7 @@ pub(super) struct Attempts {
 impl Attempts {
     /// The state while its node is offline, which is no failure, and after a repair.
     pub(super) fn offline() -> Self {
-        Self { excused: EXCUSED_MAX, ..Self::default() }
+        Self { tolerated: TOLERATED_MAX, ..Self::default() }
     }
 
     pub(super) fn is_due(&self, now: Time) -> bool {
@@ -80,7 +80,7 @@ impl Attempts {
 
     /// The failure that a person should see.
     pub(super) fn problem(&self) -> Option<&str> {
-        (self.failures > self.excused).then_some(&self.why)
+        (self.failures > self.tolerated).then_some(&self.why)
     }
 }
 

@@ -130,8 +130,8 @@ async fn connection(socket: Socket, dropped: oneshot::Receiver<()>, peer: Socket
     });
     let result = if is_h2 {
         let io = Gather::new(stream);
-        let crew = InlineExecutor::default();
-        let mut builder = hyper::server::conn::http2::Builder::new(crew.clone());
+        let executor = InlineExecutor::default();
+        let mut builder = hyper::server::conn::http2::Builder::new(executor.clone());
         builder
             .timer(TokioTimer::new())
             .max_concurrent_streams(STREAMS_MAX)
@@ -150,7 +150,7 @@ async fn connection(socket: Socket, dropped: oneshot::Receiver<()>, peer: Socket
                 }
             }
         };
-        io.driving(crew.driving(served)).await
+        io.driving(executor.driving(served)).await
     } else {
         let mut builder = hyper::server::conn::http1::Builder::new();
         builder.timer(TokioTimer::new());

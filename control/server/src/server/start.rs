@@ -294,7 +294,7 @@ async fn serve(
         ..dhow_controllers::Config::default()
     };
     let kubeconfig = kubeconfig::start(&app.membership, app.holders.clone(), &background, &admin, bound);
-    spawn_background(&app, &background, endpoint.strangers());
+    spawn_background(&app, &background, endpoint.foreign_peers());
     if !app.membership.member.witness {
         background.spawn("lead", leader::run(leader, prepared));
         background.spawn("controllers", controllers::run(Arc::new(executor_of(&app, authority)), controllers));
@@ -346,8 +346,8 @@ fn current_keys(
 }
 
 /// Says once that members or agents of another cluster call here, and what to do about it.
-async fn warn_of_foreign_peers(mut strangers: watch::Receiver<u64>, certs: Arc<Certs>, stop: Stop) {
-    let Some(Ok(_)) = stop.or(strangers.wait_for(|count| *count > 0)).await else { return };
+async fn warn_of_foreign_peers(mut foreign_peers: watch::Receiver<u64>, certs: Arc<Certs>, stop: Stop) {
+    let Some(Ok(_)) = stop.or(foreign_peers.wait_for(|count| *count > 0)).await else { return };
     if certs.ca().record.is_rotated() {
         warn!(
             "a peer with a certificate from another CA is trying to connect: an agent that missed the rotation of the \
@@ -387,10 +387,12 @@ fn executor_of(app: &App, authority: Option<Authority>) -> Executor {
     }
 }
 
-fn spawn_background(app: &App, background: &Tasks, strangers: watch::Receiver<u64>) {
+fn spawn_background(app: &App, background: &Tasks, foreign_peers: watch::Receiver<u64>) {
     background.spawn("members", follow::follow_members(app.membership.clone()));
-    background
-        .spawn("strangers", warn_of_foreign_peers(strangers, app.certs.clone(), app.store.background_stop.clone()));
+    background.spawn(
+        "foreign peers",
+        warn_of_foreign_peers(foreign_peers, app.certs.clone(), app.store.background_stop.clone()),
+    );
     background.spawn("health", health::monitor(app.membership.clone()));
     background.spawn("removal", follow::log_removal(app.membership.clone()));
     background.spawn("certificate", renewal::renew_periodically(app.membership.clone()));

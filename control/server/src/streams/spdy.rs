@@ -16,7 +16,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-/// A frame may be this long. Clients write in pieces of 32 KiB; more would be buffered for a stranger.
+/// The maximum length of a frame. Clients write 32 KiB at a time, and a whole frame is buffered in memory.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 /// The headers of one stream, unpacked.
 const HEADER_BYTES_MAX: usize = 64 << 10;

@@ -94,7 +94,7 @@ pub struct Agent<'a> {
     pub is_online: bool,
     pub activity: Activity,
     pub heard: Time,
-    pub ailments: &'a [String],
+    pub problems: &'a [String],
     pub limits: &'a [Limit],
     /// True if its Site keeps its version.
     pub is_held: bool,
@@ -124,13 +124,13 @@ pub fn plan(
     let members: Vec<Member<'_>> = agents
         .iter()
         .map(|agent| {
-            let Agent { name, site, is_online, heard, ailments, limits, .. } = *agent;
+            let Agent { name, site, is_online, heard, problems, limits, .. } = *agent;
             let is_behind = agent.report.is_some_and(|report| is_behind(report, &spec.version));
             let progress = progress(agent, &spec.version, stored).held_if(agent.is_held);
             // The trials explain the stops of its Pods.
             let is_trying = agent.report.is_some_and(|report| is_between_trials(report, &spec.version));
             let activity = if is_trying { Activity::Running } else { agent.activity };
-            Member { name, site, is_online, activity, heard, progress, is_behind, ailments, limits }
+            Member { name, site, is_online, activity, heard, progress, is_behind, problems, limits }
         })
         .collect();
     let revision = spec.version.as_str();

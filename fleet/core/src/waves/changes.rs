@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dhow_types::Time;
 
 use super::config::{Change, Choice, Edit, Edits, Ledger};
-use super::pods::{self, Excuse, Health};
+use super::pods::{self, Health, Waiver};
 use super::record::UNTIMED;
 use super::{Activity, Controls, Decision, Member, Order, Phase, Progress, Record, Rollout, Settings, Status};
 pub use device::{Device, Layer, Turn};
@@ -52,7 +52,7 @@ pub struct Seen<'a> {
     /// The reason for which it takes no change now.
     pub obstacle: Option<&'a str>,
     /// The state of its Pod. `None` if it has none that is meant to stay.
-    pub faults: Option<(Health, Option<Excuse>)>,
+    pub faults: Option<(Health, Option<Waiver>)>,
 }
 
 /// The state of a node's Pods with respect to its [`Device::offer`].
@@ -160,9 +160,9 @@ impl<'a> Round<'a> {
             pods::narrow(&mut members, &mut settings, unaffected);
         }
         // Settings that fail need not show it at the moment at which the release begins.
-        let all_faults = pods::ailments(&Record::default(), "", Some((Health::Down, None)));
+        let all_faults = pods::problems(&Record::default(), "", Some((Health::Down, None)));
         let seen = members.iter().map(|member| match member.is_outdated() && self.is_unproven(member.name) {
-            true => Member { ailments: &all_faults, ..member.clone() },
+            true => Member { problems: &all_faults, ..member.clone() },
             false => member.clone(),
         });
         let rollout = Rollout { settings: &settings, members: &seen.collect::<Vec<Member<'_>>>(), ..*release };
@@ -205,8 +205,8 @@ impl<'a> Round<'a> {
             .is_some_and(|number| is_unproven || offer.is_some() || self.fleet.ledger.changes.contains_key(&number));
         if member.is_outdated() {
             member.activity = self.activity(id, None);
-        } else if has_release && (is_on_trial || (is_unproven && !record.has_excuse(member.name))) {
-            excuse(&mut member, record);
+        } else if has_release && (is_on_trial || (is_unproven && !record.has_waiver(member.name))) {
+            mask_progress(&mut member, record);
         } else if suspect.is_some() && self.is_vouched_for && matches!(member.progress, Progress::Failed(_)) {
             member.progress = Progress::Skipped(HAS_OTHER_SETTINGS.to_owned());
         }
@@ -222,7 +222,7 @@ impl<'a> Round<'a> {
         let members = parts.iter().map(|(id, part)| Member {
             progress: part.progress.clone(),
             activity: part.activity,
-            ailments: &part.ailments,
+            problems: &part.problems,
             is_behind: false,
             ..release.members[*id].clone()
         });
@@ -287,7 +287,7 @@ impl<'a> Round<'a> {
             (self.fleet.judge)(id, record)
         } else if !lacking.is_empty() {
             turn = self.turn(id, number, change, &lacking);
-            // Faults that earlier settings have caused are no excuse for the next, so it need not wait for them.
+            // Faults that earlier settings have caused are not waived for the next, so it need not wait for them.
             let is_repair = self.has_bad_settings(member.name);
             old = if is_repair { Some((Health::Good, None)) } else { seen.faults };
             activity = match self.activity(id, Some(number)) {
@@ -307,7 +307,7 @@ impl<'a> Round<'a> {
             activity = Activity::Stopped;
             record.passed.contains(member.name).then_some(Progress::Updated)?
         };
-        Some(Part { progress, activity, ailments: pods::ailments(record, member.name, old), turn })
+        Some(Part { progress, activity, problems: pods::problems(record, member.name, old), turn })
     }
 
     /// Returns the choices of a node to which a change would give other contents.
@@ -379,7 +379,7 @@ impl<'a> Round<'a> {
         let device = self.status.devices.get(member.name);
         let is_holding = |(number, status): (&u64, &Status)| {
             let is_suspect = device.and_then(|device| device.suspect(seen)) == Some(*number);
-            let is_returning = status.record.is_unwatched(member.name) && !status.record.has_excuse(member.name);
+            let is_returning = status.record.is_unwatched(member.name) && !status.record.has_waiver(member.name);
             has_begun(status, member.name)
                 || (is_suspect && (is_returning || is_watching(&status.record, member, &self.fleet.release)))
         };
@@ -450,7 +450,7 @@ impl<'a> Round<'a> {
 struct Part {
     progress: Progress,
     activity: Activity,
-    ailments: Vec<String>,
+    problems: Vec<String>,
     /// The offer that it gets when it may update.
     turn: Option<Turn>,
 }
@@ -461,7 +461,7 @@ pub(super) fn attempt_name(number: u64, record: &Record) -> String {
 }
 
 /// Hides from the release what has happened to a node since its settings changed. The verdict before that stands.
-fn excuse(member: &mut Member<'_>, record: &Record) {
+fn mask_progress(member: &mut Member<'_>, record: &Record) {
     let is_healthy = member.progress == Progress::Updated && member.is_online;
     let is_off =
         member.activity == Activity::Stopped && matches!(member.progress, Progress::Starting | Progress::Updated);

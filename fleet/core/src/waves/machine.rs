@@ -18,8 +18,8 @@ const CAUSES_MAX: usize = 20;
 const CAUSE_BYTES_MAX: usize = 256;
 /// Names in [`Record::silent`].
 const SILENT_MAX: usize = 20;
-/// Beyond this many excuses, a workload that failed before its node's update counts against the revision.
-const EXCUSES_MAX: usize = 2000;
+/// Beyond this many waivers, a workload that failed before its node's update counts against the revision.
+const WAIVERS_MAX: usize = 2000;
 
 /// The input of a decision.
 #[derive(Clone, Copy, Debug)]
@@ -52,7 +52,7 @@ pub struct Member<'a> {
     /// True if it runs something older than the wanted revision. It then has nothing to undo, and waits for a wave.
     pub is_behind: bool,
     /// Its workloads that are not healthy.
-    pub ailments: &'a [String],
+    pub problems: &'a [String],
     pub limits: &'a [Limit],
 }
 
@@ -72,7 +72,7 @@ impl Member<'_> {
 pub enum Activity {
     /// Nothing: they run, or the node is lost.
     Running,
-    /// They have started too recently to show their ailments.
+    /// They have started too recently to show their problems.
     Recovering,
     /// The agent has stopped them in order, and they are not back yet.
     Stopped,
@@ -162,7 +162,7 @@ impl Node<'_> {
         self.member.is_outdated()
     }
 
-    fn excuse(&self, what: &str) -> String {
+    fn waiver(&self, what: &str) -> String {
         format!("{}/{what}", self.member.name)
     }
 
@@ -249,9 +249,9 @@ impl Round<'_> {
         let lost: Vec<String> = lost.map(|node| node.member.name.to_owned()).collect();
         let limited = self.nodes.iter().filter(|it| it.is_outdated() && self.exceeded(it, &[].into()).is_some());
         let limited = limited.filter(|_| lost.is_empty() && !self.is_halted());
-        let limited: Vec<String> = limited.map(|node| node.excuse(LIMITS)).collect();
+        let limited: Vec<String> = limited.map(|node| node.waiver(LIMITS)).collect();
         let record = &mut self.record;
-        record.excused.extend(lost);
+        record.waived.extend(lost);
         record.accepted.extend(limited.into_iter().chain(std::mem::take(&mut record.failures).into_keys()));
         record.started.clear();
         record.attempt = record.next_attempt(self.now);
@@ -271,18 +271,18 @@ impl Round<'_> {
         let started = std::mem::take(&mut self.record.started);
         let health: BTreeMap<&str, bool> = self.nodes.iter().map(|it| (it.member.name, self.is_healthy(it))).collect();
         let is_unhealthy = |name: &str| health.get(name) == Some(&false);
-        let Record { failures, accepted, excused, .. } = &mut self.record;
-        excused.retain(|name| is_unhealthy(name));
+        let Record { failures, accepted, waived, .. } = &mut self.record;
+        waived.retain(|name| is_unhealthy(name));
         failures.retain(|name, _| !is_stable && !accepted.contains(name));
-        accepted.retain(|excuse| {
-            excuse.split_once('/').map_or(is_unhealthy(excuse), |(node, _)| health.contains_key(node))
+        accepted.retain(|waiver| {
+            waiver.split_once('/').map_or(is_unhealthy(waiver), |(node, _)| health.contains_key(node))
         });
         for node in self.nodes {
             let Member { name, progress, .. } = node.member;
             let known = started.get(*name).copied();
-            let ailment = self.ailment(node);
+            let problem = self.problem(node);
             let may_start = known.is_some() && node.is_open && self.exceeded(node, &[].into()).is_none();
-            let step = match (progress, ailment) {
+            let step = match (progress, problem) {
                 (Progress::Failed(cause), _) => {
                     self.fail(node, cause);
                     continue;
@@ -301,8 +301,8 @@ impl Round<'_> {
             self.record.started.insert((*name).to_owned(), since);
             let timeout_ms = self.rollout.settings.timeout_ms;
             // The caller skips a node whose new Pod is as unready as the old one. That may take longer than the timeout.
-            let is_excused = *progress == Progress::Starting && self.record.had(name, READINESS);
-            if self.has_come(since + timeout_ms) && !is_excused {
+            let is_waived = *progress == Progress::Starting && self.record.had(name, READINESS);
+            if self.has_come(since + timeout_ms) && !is_waived {
                 self.fail(node, &format!("it did not {step} within {}s", timeout_ms / 1000));
             }
         }
@@ -414,13 +414,13 @@ impl Round<'_> {
     }
 
     /// Returns a workload that has stopped working on an updated node of this rollout.
-    fn ailment<'n>(&self, node: &Node<'n>) -> Option<&'n String> {
-        let mut all = node.member.ailments.iter().filter(|_| node.wave.is_some() && node.is_up());
+    fn problem<'n>(&self, node: &Node<'n>) -> Option<&'n String> {
+        let mut all = node.member.problems.iter().filter(|_| node.wave.is_some() && node.is_up());
         all.find(|it| node.member.progress == Progress::Updated && !self.record.had(node.member.name, it))
     }
 
     fn is_healthy(&self, node: &Node<'_>) -> bool {
-        node.is_up() && node.member.progress == Progress::Updated && self.ailment(node).is_none()
+        node.is_up() && node.member.progress == Progress::Updated && self.problem(node).is_none()
     }
 
     fn is_evidence(&self, node: &Node<'_>) -> bool {
@@ -432,7 +432,7 @@ impl Round<'_> {
     fn exceeded<'n>(&self, node: &Node<'n>, used: &BTreeMap<&str, usize>) -> Option<&'n Limit> {
         let mut limits = node.member.limits.iter();
         let limit = limits.find(|limit| used.get(&*limit.name).unwrap_or(&0) + limit.needed > limit.left);
-        limit.filter(|_| !self.record.accepted.contains(&node.excuse(LIMITS)))
+        limit.filter(|_| !self.record.accepted.contains(&node.waiver(LIMITS)))
     }
 
     fn has_failed(&self, node: &Node<'_>) -> bool {
@@ -442,7 +442,7 @@ impl Round<'_> {
     /// Returns whether an online node has yet to update or fail.
     fn is_pending(&self, node: &Node<'_>) -> bool {
         let is_unfinished = node.is_outdated() || node.member.progress == Progress::Starting;
-        node.is_up() && (is_unfinished || self.ailment(node).is_some()) && !self.has_failed(node)
+        node.is_up() && (is_unfinished || self.problem(node).is_some()) && !self.has_failed(node)
     }
 
     /// Returns whether a node went offline after it started the revision, which may be the cause.
@@ -451,13 +451,13 @@ impl Round<'_> {
             && !node.member.is_online
             && !node.is_resting
             && matches!(node.member.progress, Progress::Starting | Progress::Updated)
-            && !self.record.excused.contains(node.member.name)
+            && !self.record.waived.contains(node.member.name)
     }
 
     /// Returns whether an undo has not reached an offline node.
     fn is_stranded(&self, node: &Node<'_>) -> bool {
         let Member { name, is_online, progress, .. } = node.member;
         let is_unfinished = node.is_outdated() || *progress == Progress::Starting;
-        node.is_returning && !is_online && is_unfinished && !self.record.excused.contains(*name)
+        node.is_returning && !is_online && is_unfinished && !self.record.waived.contains(*name)
     }
 }

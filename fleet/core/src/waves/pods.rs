@@ -18,34 +18,34 @@ pub enum Health {
     Down,
 }
 
-/// The ailment of a node whose Pod crashes or is not ready.
+/// The problem of a node whose Pod crashes or is not ready.
 pub(super) const READINESS: &str = "readiness";
 /// The names of the faults in a record.
 const FAULTS: [(Health, &str); 2] = [(Health::Failing, "work"), (Health::Down, READINESS)];
 
 /// A state of a ready Pod that holds a rollout back, unless the Pod before it had the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Excuse {
+pub enum Waiver {
     NotListening,
     ClientsGiveUp,
 }
 
 /// Their names in a record.
-const EXCUSES: [(Excuse, &str); 2] = [(Excuse::NotListening, "listening"), (Excuse::ClientsGiveUp, "patience")];
+const WAIVERS: [(Waiver, &str); 2] = [(Waiver::NotListening, "listening"), (Waiver::ClientsGiveUp, "patience")];
 
-/// Returns the [ailments](super::Member::ailments) of a node. `old` is the state of its old Pod, if that has a completed
+/// Returns the [problems](super::Member::problems) of a node. `old` is the state of its old Pod, if that has a completed
 /// revision. Any other Pod may owe its faults to its revision, so what the record knows remains.
-pub fn ailments(stored: &Record, node: &str, old: Option<(Health, Option<Excuse>)>) -> Vec<String> {
+pub fn problems(stored: &Record, node: &str, old: Option<(Health, Option<Waiver>)>) -> Vec<String> {
     let health = old.map_or_else(|| before(stored, node), |(health, _)| health);
     let faults = FAULTS.iter().filter(|(level, _)| *level <= health).map(|(_, name)| name);
-    let applies = |excuse| old.map_or_else(|| is_excused(stored, node, excuse), |(_, own)| own == Some(excuse));
-    let excuses = EXCUSES.iter().filter(|(excuse, _)| applies(*excuse)).map(|(_, name)| name);
-    faults.chain(excuses).map(|name| (*name).to_owned()).collect()
+    let applies = |waiver| old.map_or_else(|| is_waived(stored, node, waiver), |(_, own)| own == Some(waiver));
+    let waivers = WAIVERS.iter().filter(|(waiver, _)| applies(*waiver)).map(|(_, name)| name);
+    faults.chain(waivers).map(|name| (*name).to_owned()).collect()
 }
 
 /// Checks whether a node's Pod was in this state when its update began.
-pub fn is_excused(stored: &Record, node: &str, excuse: Excuse) -> bool {
-    EXCUSES.iter().any(|(known, name)| *known == excuse && stored.had(node, name))
+pub fn is_waived(stored: &Record, node: &str, waiver: Waiver) -> bool {
+    WAIVERS.iter().any(|(known, name)| *known == waiver && stored.had(node, name))
 }
 
 /// Returns the progress of a node with a new Pod. One that fails no worse than before says nothing about the revision.

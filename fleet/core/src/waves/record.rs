@@ -11,7 +11,7 @@ use super::{Member, Rollout};
 pub(super) const FORMAT: u32 = 1;
 /// Completed revisions that are remembered, as many as Helm keeps.
 const COMPLETED_MAX: usize = 10;
-/// The excuse of a node that may exceed its limits.
+/// The waiver of a node that may exceed its limits.
 pub(super) const LIMITS: &str = "limits";
 /// In [`Record::started`], for a node that may start but has not. In [`Record::watched`], for one that is not running.
 pub(super) const UNTIMED: Time = Time::from_ms(0);
@@ -56,12 +56,12 @@ pub struct Record {
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<String, String>,
     /// Problems that do not stop the rollout: `NODE` for a failed node, `NODE/limits` for its limits, and `NODE/WHAT`
-    /// for an ailment that it had when its last update began.
+    /// for a problem that it had when its last update began.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub accepted: BTreeSet<String>,
     /// The nodes whose silence does not stop it.
-    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
-    pub excused: BTreeSet<String>,
+    #[serde(rename = "excused", skip_serializing_if = "BTreeSet::is_empty")]
+    pub waived: BTreeSet<String>,
     /// The first few nodes whose silence stops it or its undo. Each decision derives them again.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub silent: Vec<String>,
@@ -93,14 +93,14 @@ impl Record {
         self.waves.iter().position(|wave| wave.iter().any(|name| name == site)).map(|index| index + 1)
     }
 
-    /// Returns whether a node had an ailment when its last update began.
-    pub(super) fn had(&self, node: &str, ailment: &str) -> bool {
-        !self.accepted.is_empty() && self.accepted.contains(&format!("{node}/{ailment}"))
+    /// Returns whether a node had a problem when its last update began.
+    pub(super) fn had(&self, node: &str, problem: &str) -> bool {
+        !self.accepted.is_empty() && self.accepted.contains(&format!("{node}/{problem}"))
     }
 
-    /// Returns whether a node had any ailment when its last update began.
-    pub(super) fn has_excuse(&self, node: &str) -> bool {
-        self.accepted.iter().any(|excuse| ailing_node(excuse) == Some(node))
+    /// Returns whether a node had any problem when its last update began.
+    pub(super) fn has_waiver(&self, node: &str) -> bool {
+        self.accepted.iter().any(|waiver| waived_node(waiver) == Some(node))
     }
 
     /// Returns whether a node has failed, also if an administrator has accepted that.
@@ -177,7 +177,7 @@ impl Record {
             attempt: self.next_attempt(now),
             completed: self.completed.clone(),
             preferred: first.unwrap_or(&self.preferred).clone(),
-            accepted: self.accepted.iter().filter(|excuse| ailing_node(excuse).is_some()).cloned().collect(),
+            accepted: self.accepted.iter().filter(|waiver| waived_node(waiver).is_some()).cloned().collect(),
             held: self.held.clone(),
             resumed: self.resumed.clone(),
             ..Self::default()
@@ -202,7 +202,7 @@ impl Record {
             self.completed.push(self.revision.clone());
             self.completed.drain(..self.completed.len().saturating_sub(COMPLETED_MAX));
         }
-        self.accepted.retain(|excuse| !excuse.contains('/') || ailing_node(excuse).is_some());
+        self.accepted.retain(|waiver| !waiver.contains('/') || waived_node(waiver).is_some());
         self.watched.clear();
         self.passed.clear();
         self.observed_since = None;
@@ -211,7 +211,7 @@ impl Record {
     }
 }
 
-/// Returns the node of an entry of [`Record::accepted`] that names an ailment.
-pub(super) fn ailing_node(excuse: &str) -> Option<&str> {
-    excuse.split_once('/').filter(|(_, what)| *what != LIMITS).map(|(node, _)| node)
+/// Returns the node of an entry of [`Record::accepted`] that names a problem.
+pub(super) fn waived_node(waiver: &str) -> Option<&str> {
+    waiver.split_once('/').filter(|(_, what)| *what != LIMITS).map(|(node, _)| node)
 }

@@ -37,7 +37,7 @@ impl Fleet {
                 heard: Time::default(),
                 progress: Progress::Outdated,
                 is_behind: false,
-                ailments: &[],
+                problems: &[],
                 limits: &[],
             }
         };
@@ -86,8 +86,8 @@ impl Fleet {
                         "night" => (member.is_online, member.activity) = (false, Activity::Stopped),
                         "boot" => (member.is_online, member.activity) = (true, Activity::Stopped),
                         "behind" => member.is_behind = true,
-                        "ail" => member.ailments = vec!["till".to_owned()].leak(),
-                        "heal" => member.ailments = &[],
+                        "unhealthy" => member.problems = vec!["till".to_owned()].leak(),
+                        "heal" => member.problems = &[],
                         "budget0" | "budget1" => {
                             let left = usize::from(verb == "budget1");
                             member.limits = vec![Limit { name: "budget".to_owned(), needed: 1, left }].leak();

@@ -13,7 +13,7 @@ use dhow_switch::InheritedSockets;
 
 use super::{Address, Builder, CompileChoice, Ports};
 use crate::cluster::join::JoinedIdentity;
-use crate::compiler::Limits;
+use crate::code::compiler::Limits;
 use crate::config::Compile;
 use crate::config::member::{Member, TokenSource};
 use crate::last_known::secret_key::KeepSecrets;

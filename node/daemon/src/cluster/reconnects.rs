@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use crate::cluster::site;
-use crate::faults::{Faults, LINK_DEGRADED};
+use crate::status::faults::{Faults, LINK_DEGRADED};
 
 /// Short connections in a row that count as a fault. A rolling restart of five control nodes causes fewer.
 const SHORT_MIN: u32 = 6;

@@ -25,14 +25,14 @@ use dhow_types::{Backoff, Chain, ColdSort, NodeName, Time};
 use serde_json::json;
 use tokio::sync::watch;
 
+use crate::accounting::host;
 use crate::address::both_addresses;
 use crate::cluster::disconnection::LastDisconnection;
 use crate::cluster::site::Site;
-use crate::counters::Counters;
 use crate::events::record_node_event;
-use crate::faults::{self, Fault, Faults};
-use crate::host;
 use crate::last_known::contact::refusal_of;
+use crate::status::counters::Counters;
+use crate::status::faults::{self, Fault, Faults};
 use crate::volumes::features;
 
 /// As a kubelet: the lease is renewed each 10 s and holds for 40 s.

@@ -22,7 +22,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use crate::cluster::tls;
-use crate::counters::Counters;
+use crate::status::counters::Counters;
 
 const PATH: &str = "/dhow/v1/renew";
 const DUTY: &str = "renewing this node's certificate";

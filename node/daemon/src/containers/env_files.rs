@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use dhow_agent::env::{EnvFile, EnvFileContent, Objects, References};
 
+use crate::accounting::set_up_memory::Reserved;
 use crate::objects::ObjectReader;
-use crate::set_up_memory::Reserved;
 use crate::volumes::VolumeDir;
 use crate::volumes::container_files::WritableFile;
 use crate::volumes::mounter::Mounter;

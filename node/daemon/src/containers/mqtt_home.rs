@@ -19,7 +19,7 @@ use dhow_runtime_contract::{ContainerSpec, Mount, MqttHome, SpinTrigger};
 
 use crate::last_known::LastKnown;
 use crate::layout::{Layout, component};
-use crate::workload::maker;
+use crate::pod_views::workload::maker;
 
 /// The file with the UID of a directory's namespace. The directories beside it have names in lower case.
 const UID_FILE: &str = "UID";

@@ -14,6 +14,7 @@ use dhow_tasks::{Share, Shares, now};
 use dhow_types::IpPair;
 use tokio::sync::mpsc;
 
+use crate::accounting::set_up_memory::Reserved;
 use crate::containers::linking::{self, ProgramRequest};
 use crate::containers::slots::Lease;
 use crate::containers::termination_message::TerminationMessage;
@@ -22,7 +23,6 @@ use crate::images::apply_defaults;
 use crate::images::toolbox::is_toolbox;
 use crate::layout::{AttemptDir, Layout};
 use crate::logs::files::{FILE_BYTES_MAX, FILES_MAX};
-use crate::set_up_memory::Reserved;
 use crate::volumes::container_files::{ContainerFiles, TMP, image_dirs};
 use crate::volumes::set_up::PodVolumes;
 

@@ -20,7 +20,7 @@ use dhow_tasks::Share;
 use dhow_types::Uid;
 use parking_lot::Mutex;
 
-use crate::set_up_memory::Reserved;
+use crate::accounting::set_up_memory::Reserved;
 
 /// Mappings that no container may take: they are for threads, the allocator, HTTP instances and `exec`.
 const RESERVED_MAPPINGS: u64 = 1_000;

@@ -12,6 +12,8 @@ use dhow_tasks::Shares;
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{mpsc, oneshot};
 
+use crate::collections::interner::Interner;
+use crate::containers::panics::catch_panic;
 use crate::containers::prepare::{Prepared, prepare};
 use crate::containers::quick_code::QuickServer;
 use crate::containers::slots::Lease;
@@ -19,8 +21,6 @@ use crate::containers::termination_message::TerminationMessage;
 use crate::containers::{AttemptRef, Containers, prefetch, saved_exits, toolbox};
 use crate::events::warning;
 use crate::images::PullRequest;
-use crate::interner::Interner;
-use crate::panics::catch_panic;
 use crate::sandbox::RunningContainer;
 use crate::sandbox::listeners::open_ports;
 use crate::sandbox::usage::take_unsaved;

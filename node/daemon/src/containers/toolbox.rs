@@ -15,9 +15,9 @@ use dhow_files::walk;
 use dhow_runtime_contract::{Exit, Mount};
 use tokio::fs;
 
+use crate::accounting::disk_use::{self, DiskUse};
+use crate::accounting::host;
 use crate::containers::Containers;
-use crate::disk_use::{self, DiskUse};
-use crate::host;
 use crate::images::toolbox::{BUSYBOX, is_toolbox};
 use crate::layout::Layout;
 use crate::sandbox::{Sandbox, Sandboxes};

@@ -10,9 +10,9 @@ use dhow_engine::{Answer, ApiAccess, ApiFiles};
 use dhow_types::Uid;
 use tokio::time::Instant;
 
+use crate::collections::singleflight::Singleflight;
 use crate::events::warning;
 use crate::guests::credentials::{Credentials, LateCredentials};
-use crate::singleflight::Singleflight;
 use crate::volumes::set_up;
 
 /// How long a program waits for what cannot be had yet: a new namespace lacks the cluster's CA for a moment, and a control

@@ -19,15 +19,15 @@ use dhow_tasks::{Stop, now};
 use dhow_types::Uid;
 use tokio::sync::{mpsc, watch};
 
-use crate::counters::Counters;
-use crate::disk_use::{self, DiskUse, FileTotals, Medium, PodPaths, Scan, measure};
+use crate::accounting::disk_use::{self, DiskUse, FileTotals, Medium, PodPaths, Scan, measure};
+use crate::accounting::host;
 use crate::events::Recorder;
-use crate::host;
 use crate::housekeeping::gc::{self, Collector};
 use crate::last_known::LastKnown;
 use crate::layout::Layout;
 use crate::logs::Logs;
 use crate::sandbox::{LivePod, Sandboxes};
+use crate::status::counters::Counters;
 use crate::volumes::{VolumeDir, VolumeSizes};
 
 /// How often everything is looked at.

@@ -207,7 +207,7 @@ fn time_of(at: SystemTime) -> Time {
 
 /// How full the disk under a directory is.
 fn disk_of(dir: &Path) -> Option<Disk> {
-    let bytes = crate::host::file_system(dir)?.bytes;
+    let bytes = crate::accounting::host::file_system(dir)?.bytes;
     Some(Disk { capacity: bytes.capacity, available: bytes.available })
 }
 

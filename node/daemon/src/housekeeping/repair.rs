@@ -10,8 +10,8 @@ use dhow_types::{Backoff, Chain};
 
 use super::gc::{self, Collector};
 use crate::events::record_node_event;
-use crate::faults::{Faults, IMAGE_DAMAGED};
 use crate::objects::ObjectReader;
+use crate::status::faults::{Faults, IMAGE_DAMAGED};
 
 const RETRY: Backoff = Backoff::from_ms(1_000, 300_000);
 

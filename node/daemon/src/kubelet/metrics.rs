@@ -4,7 +4,7 @@
 //! | path | families |
 //! |---|---|
 //! | `/metrics` | the agent's own: Pods, containers, claimed volumes, its process |
-//! | `/metrics/probes`, `/metrics/slis` | probe results and the health check; see `counters` |
+//! | `/metrics/probes`, `/metrics/slis` | probe results and the health check; see `status::counters` |
 //! | `/metrics/resource` | CPU and memory of the node, Pods and containers |
 //! | `/metrics/cadvisor` | per container: CPU, throttling, memory, disk, file I/O, network, HTTP requests; with `id="/"`, the whole machine |
 
@@ -24,11 +24,11 @@ use dhow_runtime_contract::Usage;
 use dhow_switch::{Denial, EdgeReading, WorkloadName};
 use dhow_types::{NodeName, Time};
 
-use crate::counters::Counters;
-use crate::disk_use::FileTotals;
-use crate::host::{self, FileSystem};
+use crate::accounting::disk_use::FileTotals;
+use crate::accounting::host::{self, FileSystem};
 use crate::network::paths::Paths;
 use crate::sandbox::usage::{ContainerReading, NodeReading, PodReading, Reading};
+use crate::status::counters::Counters;
 
 /// Labels of a container that `/metrics/cadvisor` has alone: by an image, dashboards tell containers from sums.
 const CADVISOR_LABELS: [&str; 3] = ["id", "image", "name"];
@@ -480,8 +480,8 @@ mod tests {
     use dhow_metrics::in_accepted_format;
     use std::sync::Arc;
 
-    use crate::disk_use::{ClaimUse, ContainerDisk, DiskUse};
-    use crate::small_map::SmallMap;
+    use crate::accounting::disk_use::{ClaimUse, ContainerDisk, DiskUse};
+    use crate::collections::small_map::SmallMap;
     use dhow_agent::eviction::Availability;
     use dhow_switch::Traffic;
     use dhow_types::Uid;

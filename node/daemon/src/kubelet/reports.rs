@@ -9,11 +9,11 @@ use http::{Response, StatusCode, header};
 use tokio::sync::watch;
 
 use super::{Body, Refusal, metrics, typed};
-use crate::counters::{self, Counters};
 use crate::layout::Layout;
 use crate::logs::Logs;
 use crate::network::paths::Paths;
 use crate::sandbox::usage::{self, UsageMeters};
+use crate::status::counters::{self, Counters};
 
 /// The sources of the node's statistics and metrics.
 pub(crate) struct Reports {

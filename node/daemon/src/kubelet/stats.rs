@@ -5,8 +5,8 @@ use dhow_types::{NodeName, Time};
 use serde::Serialize;
 use serde_json::{Map, Value, json};
 
-use crate::disk_use::{ClaimUse, ContainerDisk, FileTotals};
-use crate::host::{self, FileSystem};
+use crate::accounting::disk_use::{ClaimUse, ContainerDisk, FileTotals};
+use crate::accounting::host::{self, FileSystem};
 use crate::sandbox::usage::{ContainerReading, NodeReading, PodReading, Reading};
 
 /// Whether the request is for CPU and memory only, as the metrics server's is.
@@ -251,9 +251,9 @@ fn disk(at: Time, fs: Option<FileSystem>, used: FileTotals) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk_use::{DiskUse, Medium};
+    use crate::accounting::disk_use::{DiskUse, Medium};
+    use crate::collections::small_map::SmallMap;
     use crate::sandbox::load::{ClientLoad, Load};
-    use crate::small_map::SmallMap;
     use dhow_agent::eviction::Availability;
     use dhow_runtime_contract::Usage;
     use dhow_switch::Traffic;

@@ -8,7 +8,7 @@ use dhow_api::{Tree, meta};
 use dhow_logs::{Owner, Source};
 use parking_lot::RwLock;
 
-use crate::workload::maker;
+use crate::pod_views::workload::maker;
 
 /// The UIDs of the cluster's namespaces.
 ///

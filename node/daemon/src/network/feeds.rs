@@ -24,8 +24,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::sync::oneshot;
 
+use crate::cluster::feed::Source;
 use crate::cluster::site::Site;
-use crate::feed::Source;
 use crate::last_known::LastKnown;
 use crate::layout::Layout;
 use crate::network::feeds::derived::Derived;
@@ -37,7 +37,7 @@ const SERVICE_NAME: &str = "kubernetes.io/service-name";
 
 /// Fills the network tables from watches, a Site's feed or the saved state.
 pub(crate) struct Feeder {
-    pub(crate) feed: crate::feed::Feed,
+    pub(crate) feed: crate::cluster::feed::Feed,
     /// True if the node has shares, whose volumes a Site's feed must include.
     pub(crate) has_shares: bool,
     pub(crate) node: NodeName,

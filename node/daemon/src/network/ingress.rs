@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::feed::Feed;
+use crate::cluster::feed::Feed;
 use crate::last_known::LastKnown;
 use crate::parts::BUILT;
 use secrets::Secrets;

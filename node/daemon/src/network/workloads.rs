@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::collections::singleflight::Singleflight;
 use crate::last_known::LastKnown;
-use crate::singleflight::Singleflight;
 
 const PATH: &str = "/dhow/v1/workloads";
 /// How long a confirmation is used before it is checked again. It stays in use while no control node answers.

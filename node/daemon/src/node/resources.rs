@@ -18,15 +18,14 @@ use tokio::sync::{mpsc, watch};
 use crate::address::{self, addresses_of};
 use crate::cluster::control_nodes::{ControlNodes, JoinedServer};
 use crate::cluster::disconnection::LastDisconnection;
+use crate::cluster::feed::Feed;
 use crate::cluster::site::Site;
 use crate::cluster::{server_choice, tls};
-use crate::compiled::by_control_node;
+use crate::code::compiled::by_control_node;
 use crate::config::Compile;
 use crate::config::member::Member;
 use crate::config::settings::Settings;
 use crate::error::NodeError;
-use crate::faults::Faults;
-use crate::feed::Feed;
 use crate::guests::api_access::AccessFiles;
 use crate::guests::buckets::Buckets;
 use crate::guests::cluster_api::ApiCalls;
@@ -34,6 +33,7 @@ use crate::guests::credentials::LateCredentials;
 use crate::last_known::LastKnown;
 use crate::last_known::secret_key::KeepSecrets;
 use crate::layout::Layout;
+use crate::status::faults::Faults;
 use crate::storage::checksums;
 use crate::update::Updates;
 
@@ -168,8 +168,8 @@ pub(super) fn start_engine(
         api_access: Some(Arc::new(AccessFiles::new(late.clone()))),
         cluster_api: Some(Arc::new(ApiCalls::new(late.clone()))),
         spans: config.spans.clone(),
-        workers: usize::try_from(crate::host::millicores().div_ceil(1000)).ok(),
-        threads_max: crate::host::threads_max(),
+        workers: usize::try_from(crate::accounting::host::millicores().div_ceil(1000)).ok(),
+        threads_max: crate::accounting::host::threads_max(),
         ..dhow_engine::Config::new(layout.compiled())
     })?)
 }

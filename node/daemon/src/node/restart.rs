@@ -16,7 +16,7 @@ use futures_util::future::{BoxFuture, join};
 use tokio::time::{sleep, timeout};
 
 use super::Node;
-use crate::compiled;
+use crate::code::compiled;
 use crate::pods::runner::{Drain, StopStep};
 use crate::update::LAST_REQUESTS_MAX;
 

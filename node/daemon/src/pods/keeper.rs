@@ -20,9 +20,9 @@ use dhow_types::{Chain, Uid};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until};
 
-use crate::compact_pod::{CompactPod, compact};
 use crate::last_known::kept::daemon_set_of;
 use crate::last_known::sources::{Source, revision_name};
+use crate::pod_views::compact_pod::{CompactPod, compact};
 use crate::pods::Pods;
 
 /// The pause after a failed request.

@@ -8,17 +8,17 @@ use dhow_agent::{In, Keep, PodRef, env, files};
 use dhow_switch::{DnsPolicy, PodDns, PodIdentity, Switch};
 use dhow_types::{IpPair, Uid};
 
+use crate::collections::small_map::SmallMap;
 use crate::events::Recorder;
 use crate::layout::{Layout, Removal};
 use crate::logs::Logs;
+use crate::pod_views::workload::workload;
 use crate::pods::host_ports;
 use crate::pods::refresh::Refresh;
 use crate::sandbox::{Sandbox, Sandboxes};
-use crate::small_map::SmallMap;
 use crate::volumes;
 use crate::volumes::mounter::Mounter;
 use crate::volumes::removal::if_there;
-use crate::workload::workload;
 
 /// How many name servers and domains of a spec count: as many as Kubernetes lets a pod have. The rest is passed over.
 const SERVERS_MAX: usize = 3;

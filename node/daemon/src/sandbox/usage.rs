@@ -19,8 +19,8 @@ use dhow_types::{Time, Uid};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
-use crate::disk_use::{DiskUse, Medium};
-use crate::host;
+use crate::accounting::disk_use::{DiskUse, Medium};
+use crate::accounting::host;
 use crate::layout::Layout;
 use crate::sandbox::clients::ClientMeter;
 use crate::sandbox::load::{ClientLoad, ClientSamples, has_had_clients};

@@ -18,7 +18,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::host;
+use crate::accounting::host;
 use crate::storage::Storage;
 use crate::storage::replication::aside;
 use directories::Directories;

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::host;
+use crate::accounting::host;
 use crate::storage::Storage;
 use crate::volumes::local::PATH;
 

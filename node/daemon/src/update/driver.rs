@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use super::prepare::Preparation;
 use super::{StarterLink, contact, to_json};
 use crate::cluster::register::ONLY_METADATA;
-use crate::pod_census::PodCensus;
+use crate::status::pod_census::PodCensus;
 
 /// The timeout of a report. One with log lines and its response take 10 s at 9 kbit/s.
 const SYNC_MAX: Duration = Duration::from_secs(20);

@@ -21,7 +21,7 @@ use tokio::time::timeout;
 use super::child::{Child, Event};
 use super::versions::Versions;
 use super::{DESCRIBE_ENV, STARTER_ENV};
-use crate::host;
+use crate::accounting::host;
 use crate::sandbox::Sandboxes;
 
 /// The time in which a binary must describe itself, or a control node must show that it is reachable.
@@ -87,7 +87,8 @@ impl Preparation {
         let description = timeout(RESPONSE_MAX, describe(&program)).await;
         let description = description.map_err(|_| Problem::new(Reason::Hung, "the binary hangs when it starts"))??;
         description.check(&version, ARCH, &status)?;
-        if let Err(message) = crate::compiled::prepare_for(&self.engine, &self.sandboxes.images(), &program).await {
+        if let Err(message) = crate::code::compiled::prepare_for(&self.engine, &self.sandboxes.images(), &program).await
+        {
             // A lost link says nothing about the release.
             let is_online = matches!(timeout(RESPONSE_MAX, self.client.get("/version")).await, Ok(Ok(_)));
             return Err(Problem { reason: if is_online { Reason::Code } else { Reason::Download }, message });

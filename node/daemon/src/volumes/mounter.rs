@@ -5,11 +5,11 @@ use std::sync::Arc;
 use dhow_client::Client;
 use dhow_tasks::Share;
 
+use crate::accounting::set_up_memory::SetUpMemory;
 use crate::images::Images;
 use crate::layout::Layout;
-use crate::location::Location;
 use crate::objects::ObjectReader;
-use crate::set_up_memory::SetUpMemory;
+use crate::pod_views::location::Location;
 use crate::volumes::certificates::Certificates;
 use crate::volumes::gates::Gates;
 use crate::volumes::host_path::HostPaths;

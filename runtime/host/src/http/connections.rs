@@ -168,8 +168,8 @@ impl Connections {
         version: Version,
     ) -> Result<Lease, Error> {
         let connection = if version == Version::HTTP_2 {
-            let crew = InlineExecutor::default();
-            let mut builder = http2::Builder::new(crew.clone());
+            let executor = InlineExecutor::default();
+            let mut builder = http2::Builder::new(executor.clone());
             builder
                 .initial_stream_window_size(WINDOW_BYTES)
                 // A guest that does not read one answer must not hold up the others.
@@ -178,7 +178,7 @@ impl Connections {
                 .max_header_list_size(HEAD_BYTES_MAX);
             let (sender, driver) = builder.handshake(TokioIo::new(stream)).await?;
             let (sender, driver) = Guarded::new(sender, Box::pin(driver));
-            self.drive(crew.driving(driver));
+            self.drive(executor.driving(driver));
             let streams = Arc::<()>::default();
             self.keep((to.clone(), endpoint), Connection::Http2(sender.clone(), streams.clone()));
             Connection::Http2(sender, streams)

@@ -173,7 +173,7 @@ fn member(Device { name, site, node, pod, .. }: &Device, is_present: bool, now: 
     };
     let (is_online, heard) = (node.is_online(now), node.silent_since.unwrap_or(now));
     let activity = Activity::Running;
-    Member { name, site: *site, is_online, activity, heard, progress, is_behind: false, ailments: &[], limits: &[] }
+    Member { name, site: *site, is_online, activity, heard, progress, is_behind: false, problems: &[], limits: &[] }
 }
 
 /// Checks that a Pod gets only what its revision pins, and that a bad shared content stays in the first wave of that.

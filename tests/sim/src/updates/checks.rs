@@ -28,7 +28,7 @@ impl Spread {
             !device.node.is_online(cx.now)
                 && device.node.report.as_ref().is_some_and(|it| it.version == spec.version && it.phase == Phase::Idle)
                 && record.wave_of(&site).is_some()
-                && !record.excused.contains(device.name)
+                && !record.waived.contains(device.name)
         };
         let starts = devices.iter().zip(&decision.requests).any(|(device, request)| {
             let may_switch = |it: &Request| it.may_switch && !it.is_final;

@@ -135,7 +135,7 @@ impl Control {
             is_online: node.is_online(cx.now) || cx.bug == Bug::AwaitedOfflineNode || is_overlooked(node),
             heard: node.silent_since.filter(|_| !is_overlooked(node)).unwrap_or(cx.now),
             activity: Activity::Running,
-            ailments: &[],
+            problems: &[],
             limits: &[],
             is_held: false,
             namespaces: None,

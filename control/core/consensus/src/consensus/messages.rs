@@ -43,7 +43,7 @@ impl Consensus {
         if from == 0 || from == self.config.member {
             return;
         }
-        if self.is_stranger(from) {
+        if self.is_known_non_member(from) {
             if !matches!(peer_message, PeerMessage::Removed { .. }) {
                 let term = self.node.raft.term;
                 let by = self.delivered;
@@ -81,8 +81,8 @@ impl Consensus {
         !self.members.is_empty() && (by.term, by.index) >= (last.term, last.index)
     }
 
-    /// Only a leader that has handed out all that was committed before its term knows who is none.
-    fn is_stranger(&self, member: u64) -> bool {
+    /// Only a leader that has delivered everything committed before its term knows the current members.
+    fn is_known_non_member(&self, member: u64) -> bool {
         self.is_leader() && self.delivered.term == self.node.raft.term && !self.members.contains(member)
     }
 

@@ -121,7 +121,7 @@ pub(super) fn wanted(cache: &Cache, binding: &Binding, assumed: &Assumed, pod: &
         let key = Key::new(crate::views::resource::CLAIMS, Arc::clone(&pod.object.key.namespace), name.as_str());
         let Some(claim) = cache.get::<Claim>(&key) else {
             let awaited = "waiting for ephemeral volume controller to create the persistentvolumeclaim";
-            return Err(if pod.brought.contains(name) {
+            return Err(if pod.ephemeral_claims.contains(name) {
                 format!("{awaited} \"{name}\"")
             } else {
                 format!("persistentvolumeclaim \"{name}\" not found")

@@ -104,10 +104,10 @@ pub(crate) struct Pod {
     pub(crate) has_finalizers: bool,
     /// Whether its job has yet to count it.
     pub(crate) is_tracked: bool,
-    /// The claims that its volumes are of, by their names in its namespace.
+    /// The names of the claims that its volumes use.
     pub(crate) claims: Vec<String>,
-    /// Those of them that are made for the pod alone (generic ephemeral volumes).
-    pub(crate) brought: Vec<String>,
+    /// The claims of its generic ephemeral volumes, which are also in `claims`.
+    pub(crate) ephemeral_claims: Vec<String>,
 }
 
 impl Pod {
@@ -281,7 +281,7 @@ impl Pod {
             has_finalizers: !finalizers.is_empty(),
             is_tracked: finalizers.iter().any(|finalizer| finalizer.0 == TRACKING_FINALIZER),
             claims: claims(&object.key.name, &volumes, |_| true),
-            brought: claims(&object.key.name, &volumes, |volume| volume.ephemeral.is_some()),
+            ephemeral_claims: claims(&object.key.name, &volumes, |volume| volume.ephemeral.is_some()),
         }
     }
 }

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 /// Set on a claim when it has been bound once: what it had then is lost if it is gone.
 pub(crate) const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
-/// Set on a claim and its volume if it was us who brought them together.
+/// Set on a claim and its volume if the controller bound them, rather than a user.
 pub(crate) const BOUND_BY_CONTROLLER: &str = "pv.kubernetes.io/bound-by-controller";
 /// Set on a claim by the scheduler: where its first consumer goes.
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";

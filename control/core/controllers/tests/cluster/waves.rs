@@ -346,7 +346,7 @@ fn only_a_node_that_got_worse_stops_a_daemon_set() {
             ("errors=a1", "Halted v1 v1 v1 v1"),
         ],
         &[("errors=a2 image=v2", "Observing v2 v2 v1 v1"), ("crash=a2", "Halted v2 v2 v1 v1")],
-        // What an abandoned revision has broken is no excuse for the next.
+        // What an abandoned revision has broken is not waived for the next.
         &[
             ("image=v2", "Observing v2 v2 v1 v1"),
             ("errors=a1", "Halted v2 v2 v1 v1"),
@@ -377,7 +377,7 @@ fn a_node_counts_as_failing_until_a_pod_works_there() {
         &[("break=v1 evict=b1", &[]), ("seconds=80", &["b1"])],
         &[("seconds=70 break=v1 evict=b1 seconds=45 cut=b1 seconds=90", &[])],
         &[("seconds=70 break=v1 evict=b1 seconds=5 mounting=b1 seconds=90", &[])],
-        // The gate still excuses this node, but it has been repaired.
+        // The gate still waives this node's fault, but it has been repaired.
         &[("errors=a2 image=v2 seconds=90", &[]), ("break=v1 undo", &[])],
         &[("errors=b1 seconds=5 night=b1 seconds=200", &["b1"]), ("on=b1", &[])],
         &[("night=b1 off=c1 seconds=200", &[])],

@@ -206,7 +206,7 @@ fn denial(cluster: &Snapshot, found: &mut Findings, denied: &Failures<'_>) {
         (port, "UDP") => format!("port {port}/UDP"),
         (port, _) => format!("port {port}"),
     };
-    // Keeping out strangers is what policies are for.
+    // Policies exist to refuse unrelated clients.
     let mut problem = Problem::error("ConnectionDenied", format!("Connection to {} on {port} was denied", to.name))
         .error_if(from.object.is_some() || !denied.label("source_proxy").is_empty())
         .cause(cause)

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dhow_types::Time;
 
-use super::{Activity, EXCUSES_MAX, Node, Phase, Progress, Round, UNTIMED};
-use crate::waves::record::ailing_node;
+use super::{Activity, Node, Phase, Progress, Round, UNTIMED, WAIVERS_MAX};
+use crate::waves::record::waived_node;
 
 /// The silence that a restart or a rollback of an agent explains. A longer one needs an administrator's attention.
 const BRIEF_SILENCE_MS: u64 = 180_000;
@@ -81,9 +81,9 @@ fn paused(round: &mut Round<'_>) -> Stop {
 fn updating(round: &mut Round<'_>) -> Stop {
     let is_updating = |node: &Node<'_>| round.is_pending(node) && round.record.started.contains_key(node.member.name);
     let names = round.names(is_updating)?;
-    let ailment = round.nodes.iter().find_map(|node| round.ailment(node));
-    let ailment = ailment.map(|workload| format!("; {workload} is not healthy")).unwrap_or_default();
-    Some((Phase::Progressing, format!("updating {names}{ailment}")))
+    let problem = round.nodes.iter().find_map(|node| round.problem(node));
+    let problem = problem.map(|workload| format!("; {workload} is not healthy")).unwrap_or_default();
+    Some((Phase::Progressing, format!("updating {names}{problem}")))
 }
 
 fn silent(round: &mut Round<'_>) -> Stop {
@@ -100,8 +100,8 @@ fn observing(round: &mut Round<'_>) -> Stop {
     };
     round.nodes.iter().find(|node| round.is_evidence(node) || is_interrupted(round, node))?;
     let running: Vec<&Node<'_>> = round.nodes.iter().filter(|node| node.is_up() && round.is_evidence(node)).collect();
-    // A node that was ailing before may come and go for ever, so it has its pause without prolonging that of the others.
-    let sound = running.iter().filter(|node| node.member.ailments.is_empty());
+    // A node that was unhealthy before may come and go for ever, so it has its pause without prolonging that of the others.
+    let sound = running.iter().filter(|node| node.member.problems.is_empty());
     let starts = sound.filter_map(|node| round.record.watched.get(node.member.name).copied());
     let since = round.observed_since.unwrap_or(round.now).max(round.rollout.leader_since);
     let since = starts.fold(since, Time::max).min(round.now);
@@ -249,7 +249,7 @@ impl Round<'_> {
             if is_new && node.rests_updated() {
                 self.record.watched.insert(member.name.to_owned(), UNTIMED);
             } else if is_new && !member.is_online && member.progress == Progress::Updated {
-                self.record.excused.insert(member.name.to_owned());
+                self.record.waived.insert(member.name.to_owned());
             }
             // Nodes without a Site probably share their workloads, so they count as one Site here.
             let count = in_site.entry(member.site).or_default();
@@ -259,9 +259,9 @@ impl Round<'_> {
                 *count += 1;
                 member.limits.iter().for_each(|limit| *used.entry(&limit.name).or_default() += limit.needed);
                 // What fails before the update says nothing about it.
-                self.record.accepted.retain(|excuse| ailing_node(excuse) != Some(member.name));
-                let room = EXCUSES_MAX.saturating_sub(self.record.accepted.len());
-                self.record.accepted.extend(member.ailments.iter().take(room).map(|workload| node.excuse(workload)));
+                self.record.accepted.retain(|waiver| waived_node(waiver) != Some(member.name));
+                let room = WAIVERS_MAX.saturating_sub(self.record.accepted.len());
+                self.record.accepted.extend(member.problems.iter().take(room).map(|workload| node.waiver(workload)));
                 self.record.started.insert(member.name.to_owned(), UNTIMED);
                 names.push(member.name);
             }
@@ -342,7 +342,7 @@ impl Round<'_> {
     }
 
     fn is_sound(&self, node: &Node<'_>) -> bool {
-        node.member.ailments.is_empty() && self.is_due(node)
+        node.member.problems.is_empty() && self.is_due(node)
     }
 
     fn is_preferred(&self, node: &Node<'_>) -> bool {

@@ -138,10 +138,10 @@ pub(super) fn claimed(
         return Err(format!("persistentvolumeclaim \"{name}\" is being deleted"));
     }
     let own = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-    let brought =
+    let is_ephemeral =
         own.filter(|volume| volume.ephemeral.is_some()).any(|volume| claim_name(pod, volume).as_deref() == Some(name));
     let owners = claim.metadata.owner_references.iter().flatten();
-    if brought && !owners.map(|owner| owner.uid.as_str()).any(|uid| Some(uid) == pod.metadata.uid.as_deref()) {
+    if is_ephemeral && !owners.map(|owner| owner.uid.as_str()).any(|uid| Some(uid) == pod.metadata.uid.as_deref()) {
         return Err(format!("persistentvolumeclaim \"{name}\" was not created for this pod (pod is not owner)"));
     }
     let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or_default();

@@ -248,7 +248,7 @@ fn a_claimed_volume_is_a_directory_of_the_node_that_it_names() {
 }
 
 #[test]
-fn a_brought_claim_must_be_the_pods_own() {
+fn an_ephemeral_claim_must_be_the_pods_own() {
     let pod = pod(json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": {}}}}]), json!([]));
     assert_eq!(references(&pod).claims, BTreeSet::from(["web-v".to_owned()]));
     let volume: PersistentVolume = serde_json::from_value(json!({"spec": {"claimRef": {"uid": "c1"},

@@ -28,7 +28,7 @@ use super::dial::{Dialer, Link};
 use crate::address::address_of_route;
 use crate::cluster::disconnection::LastDisconnection;
 use crate::cluster::site::{self, Site};
-use crate::faults::{DUPLICATE_IDENTITY, Faults, LINK_DEGRADED};
+use crate::status::faults::{DUPLICATE_IDENTITY, Faults, LINK_DEGRADED};
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), RETRY_MAX);
 const RETRY_MAX: Duration = Duration::from_secs(5);

@@ -21,7 +21,7 @@ use dhow_types::NodeName;
 use super::{named, of};
 use crate::containers::Containers;
 use crate::events::try_node_event;
-use crate::faults::{Faults, MESSAGES_STRANDED, Raised};
+use crate::status::faults::{Faults, MESSAGES_STRANDED, Raised};
 
 /// The time between scans. Only what two in a row have found is reported, so the gap in a rollout is not.
 const SCAN_EVERY: Duration = Duration::from_secs(20);

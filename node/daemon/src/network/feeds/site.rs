@@ -10,8 +10,8 @@ use serde_json::value::RawValue;
 use tokio::time::{Instant, sleep};
 
 use super::{Feeder, Kind, Origin, Table, Text};
+use crate::cluster::feed::{Source, plural_of};
 use crate::cluster::register::StoredNodeState;
-use crate::feed::{Source, plural_of};
 use crate::network::workloads;
 
 /// The delays between attempts to open the feed.

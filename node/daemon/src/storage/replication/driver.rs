@@ -30,7 +30,7 @@ use super::receiver::{Offer, Reply};
 use super::state_file::{State, StateFile};
 use super::status::{Status, Stopwatch};
 use super::{Settings, View, blocking, lineages};
-use crate::host;
+use crate::accounting::host;
 use crate::storage::Storage;
 use crate::volumes::gates::Gate;
 

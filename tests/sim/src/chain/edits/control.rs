@@ -218,12 +218,12 @@ impl Shops {
         let is_stable = record.stable().is_none_or(|stable| stable == wanted);
         let older = record.completed.split(|name| name == wanted).next().unwrap_or_default();
         let seen: Vec<Seen<'_>> = self.tills.iter().map(|till| self.see(till)).collect();
-        let ailments = self.tills.iter().zip(&seen).map(|(till, seen)| {
+        let problems = self.tills.iter().zip(&seen).map(|(till, seen)| {
             let is_old = seen.release.is_some_and(|it| it != wanted && record.completed.iter().any(|name| name == it));
-            pods::ailments(record, &till.name, seen.faults.filter(|_| is_old))
+            pods::problems(record, &till.name, seen.faults.filter(|_| is_old))
         });
-        let ailments: Vec<Vec<String>> = ailments.collect();
-        let members = self.tills.iter().zip(&seen).zip(&ailments).map(|((till, seen), ailments)| {
+        let problems: Vec<Vec<String>> = problems.collect();
+        let members = self.tills.iter().zip(&seen).zip(&problems).map(|((till, seen), problems)| {
             let progress = match till.pod {
                 _ if seen.release == Some(wanted) => self.judge(till, record),
                 None if is_stable => Progress::Starting,
@@ -238,7 +238,7 @@ impl Shops {
                 heard: till.heard(self.now),
                 progress: progress.held_if(self.held.contains(till.site)),
                 is_behind: older.iter().any(|name| Some(name.as_str()) == seen.release),
-                ailments,
+                problems,
                 limits: &[],
             }
         });

@@ -105,7 +105,7 @@ fn decide<'a>(ctx: &Ctx<'a>, update: &Tree, nodes: &[&'a Node], stored: &Status)
         .map(|node| (node, &workloads[&*node.object.key.name]))
         .map(|(node, workloads)| Agent {
             activity: workloads.activity,
-            ailments: &workloads.ailments,
+            problems: &workloads.problems,
             limits: &workloads.limits,
             is_held: waves::is_held(ctx.cache, node),
             namespaces: workloads.namespaces.as_deref(),

@@ -49,7 +49,7 @@ impl<'a> Absent<'a> {
 
 /// Tells whether a pod can run elsewhere: a claim's files stay on their node, or follow only once the pod is deleted.
 fn can_move(pod: &Pod) -> bool {
-    pod.claims.len() == pod.brought.len()
+    pod.claims.len() == pod.ephemeral_claims.len()
 }
 
 /// Wakes the controllers of a node's pods, if they are of a resource, when the node is lost, and when it is back or

@@ -90,10 +90,10 @@ impl Driver {
         // position and leads again would overwrite the copy.
         let can_give_way = self.member.record().is_some_and(|it| it.in_sync.len() > 1 + self.member.silent().len());
         let volume = leading.volume.clone();
-        let is_excused = leading.was_killed && leading.volume.last() == 0 && can_give_way;
+        let is_expected = leading.was_killed && leading.volume.last() == 0 && can_give_way;
         let give_up = move |disk: &mut Disk| {
             volume.close();
-            if !is_excused || volume.has_uncompared_damage() {
+            if !is_expected || volume.has_uncompared_damage() {
                 disk.forget_position()?;
             }
             // A directory without a position overwrites no copy.

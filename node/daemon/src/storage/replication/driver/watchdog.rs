@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::super::{View, blocking};
 use super::{Context, TICK};
-use crate::host;
+use crate::accounting::host;
 
 /// An operation that takes this long starts a test of the disk. It may be slow only because it is large.
 const STALL: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 use crate::cache::Cache;
 use crate::plan::Ctx;
 use crate::views::{Budget, ConditionStatus, Node, Pod, Volume, resource};
-use crate::waves::{activity, ails};
+use crate::waves::{activity, is_unhealthy};
 use dhow_fleet::waves::agents::{GATES_LABEL, gates_updates};
 use dhow_fleet::waves::{Activity, Limit};
 use dhow_net_types::{ISOLATION_LABEL, ISOLATION_STRICT};
@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The facts about one node.
 pub(super) struct Workloads {
     pub(super) activity: Activity,
-    pub(super) ailments: Vec<String>,
+    pub(super) problems: Vec<String>,
     pub(super) limits: Vec<Limit>,
     /// The namespaces of its Pods that can stop an update, unless all of the cluster can.
     pub(super) namespaces: Option<Vec<String>>,
@@ -37,10 +37,11 @@ pub(super) fn of<'a>(ctx: &Ctx<'a>, nodes: &[&'a Node], pause_ms: u64) -> BTreeM
         let is_offline = node.ready != Some(ConditionStatus::True);
         let witnesses = cache.pods_on(name).filter(|pod| is_trusted(pod) || (is_offline && !pod.phase.is_terminal()));
         let activity = witnesses.map(|pod| activity(ctx, node, pod, pause_ms)).max().unwrap_or(Activity::Running);
-        let ailments: BTreeSet<String> = pods().filter(|pod| ails(ctx, pod)).map(|pod| workload(cache, pod)).collect();
+        let problems: BTreeSet<String> =
+            pods().filter(|pod| is_unhealthy(ctx, pod)).map(|pod| workload(cache, pod)).collect();
         let namespaces = || pods().map(|pod| pod.object.key.namespace.to_string()).collect::<BTreeSet<String>>();
         let namespaces = (!tenants.is_empty()).then(|| Vec::from_iter(namespaces()));
-        all.insert(name, Workloads { activity, ailments: Vec::from_iter(ailments), limits: Vec::new(), namespaces });
+        all.insert(name, Workloads { activity, problems: Vec::from_iter(problems), limits: Vec::new(), namespaces });
     }
     let mut limit = |node: &str, name: &str, needed: usize, left: usize| {
         all.get_mut(node).into_iter().for_each(|it| it.limits.push(Limit { name: name.to_owned(), needed, left }));

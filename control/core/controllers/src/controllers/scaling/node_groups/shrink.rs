@@ -97,7 +97,7 @@ impl<'a> Round<'a> {
             let candidate = self.candidate(group, node, standing);
             tried += usize::from(!candidate.pods.is_empty());
             if is_kept(node)
-                || self.ctx.cache.is_excused(node)
+                || self.ctx.cache.is_in_offline_grace(node)
                 || has_current_copy(self.ctx.cache, node)
                 || has_last_copy(self.ctx.cache, node)
                 || candidate.pods.iter().any(|pod| residents::holds(self.ctx.cache, pod))

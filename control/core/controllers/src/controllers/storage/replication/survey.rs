@@ -273,7 +273,7 @@ pub(super) fn pin<'a>(ctx: &Ctx<'a>, user: &User<'a>) -> Option<&'static str> {
     } else if pod.deleting() {
         None
     } else if user.health == Health::Lost
-        && ctx.cache.named::<Node>(user.node.as_str()).is_some_and(|node| ctx.cache.is_excused(node))
+        && ctx.cache.named::<Node>(user.node.as_str()).is_some_and(|node| ctx.cache.is_in_offline_grace(node))
         && !volumes(ctx, pod).any(has_lost_node)
     {
         Some("is at a Site whose replacePodsAfter has not passed")
@@ -287,7 +287,7 @@ pub(super) fn pin<'a>(ctx: &Ctx<'a>, user: &User<'a>) -> Option<&'static str> {
 /// Returns the volumes of the claims that outlive a Pod.
 pub(super) fn volumes<'a>(ctx: &Ctx<'a>, pod: &'a Pod) -> impl Iterator<Item = &'a Arc<Volume>> {
     let cache = ctx.cache;
-    pod.claims.iter().filter(|name| !pod.brought.contains(name)).filter_map(move |name| {
+    pod.claims.iter().filter(|name| !pod.ephemeral_claims.contains(name)).filter_map(move |name| {
         let key = Key::new(resource::CLAIMS, Arc::clone(&pod.object.key.namespace), name.as_str());
         cache.named::<Volume>(cache.get::<Claim>(&key)?.volume.as_deref()?)
     })

@@ -7,12 +7,12 @@ use super::{Fit, Placement, Round, Spot, is_unconfirmed};
 use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::{ConditionStatus, Node, Phase, Pod, REVISION_HASH, Site};
-use crate::waves::{POLL_MS, activity, ails, is_held, is_waiting, report_faults, site_of, windows};
+use crate::waves::{POLL_MS, activity, is_held, is_unhealthy, is_waiting, report_faults, site_of, windows};
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::changes::{self, Fleet, Seen};
 use dhow_fleet::waves::config::Ledger;
-use dhow_fleet::waves::pods::{self, Excuse, Health};
+use dhow_fleet::waves::pods::{self, Health, Waiver};
 use dhow_fleet::waves::{
     self, Activity, Controls, Decision, Member, Order, Progress, Record, Rollout, Settings, Status,
 };
@@ -149,8 +149,8 @@ impl Round<'_> {
         let older = stored.completed.split(|name| *name == self.revision).next().unwrap_or_default();
         let is_older = |pod: &Pod| older.iter().any(|name| self.revision_of(pod) == name);
         let cache = self.ctx.cache;
-        let ailments: Vec<Vec<String>> = self.spots.iter().map(|spot| self.ailments(spot, stored, baseline)).collect();
-        let members = self.spots.iter().zip(&ailments).map(|(spot, ailments)| {
+        let problems: Vec<Vec<String>> = self.spots.iter().map(|spot| self.problems(spot, stored, baseline)).collect();
+        let members = self.spots.iter().zip(&problems).map(|(spot, problems)| {
             let node = cache.named::<Node>(spot.name);
             let newest = node.zip(spot.pods.iter().rfind(|pod| pod.active()));
             let activity =
@@ -163,7 +163,7 @@ impl Round<'_> {
                 is_online: node.is_some_and(|node| node.ready == Some(ConditionStatus::True)),
                 is_behind: !spot.pods.is_empty() && spot.pods.iter().all(|pod| is_older(pod)),
                 activity,
-                ailments,
+                problems,
                 limits: &[],
                 heard: cache.renewed(spot.name),
                 progress: node.map_or(Progress::Exempt, |node| progress(node)),
@@ -201,7 +201,7 @@ impl Round<'_> {
         let mut decision = changes::plan(self.ctx.now, &fleet, status);
         let is_changing = decision.status.changes.values().any(|change| change.phase.is_under_way());
         let is_in_flux = |it: &Member<'_>| {
-            it.activity != Activity::Running || (it.progress == Progress::Starting && !it.ailments.is_empty())
+            it.activity != Activity::Running || (it.progress == Progress::Starting && !it.problems.is_empty())
         };
         let is_active = is_changing || decision.status.phase != waves::Phase::Complete;
         if is_active && members.iter().any(|it| it.is_online && is_in_flux(it)) {
@@ -210,27 +210,27 @@ impl Round<'_> {
         decision
     }
 
-    fn ailments(&self, spot: &Spot<'_>, stored: &Record, baseline: &str) -> Vec<String> {
+    fn problems(&self, spot: &Spot<'_>, stored: &Record, baseline: &str) -> Vec<String> {
         let is_completed = |name: &str| {
             stored.completed.iter().any(|it| it == name) || (stored.completed.is_empty() && name == baseline)
         };
         let old = spot.pods.last().filter(|pod| !pod.deleting() && !self.is_present(pod));
         let old = old.filter(|pod| is_completed(self.revision_of(pod)));
-        pods::ailments(stored, spot.name, old.map(|pod| self.faults(pod)))
+        pods::problems(stored, spot.name, old.map(|pod| self.faults(pod)))
     }
 
     /// Returns what is wrong with a Pod that is about to be replaced.
-    pub(super) fn faults(&self, pod: &Pod) -> (Health, Option<Excuse>) {
+    pub(super) fn faults(&self, pod: &Pod) -> (Health, Option<Waiver>) {
         let has_started = pod.ready_since.is_some_and(|since| self.ctx.now.ms_since(since) >= STEP_MS);
         let health = self.health(pod);
-        let excuse = match pod.doubt {
-            Some(Doubt::NotListening) if has_started => Some(Excuse::NotListening),
-            Some(Doubt::ClientsGiveUp) => Some(Excuse::ClientsGiveUp),
+        let waiver = match pod.doubt {
+            Some(Doubt::NotListening) if has_started => Some(Waiver::NotListening),
+            Some(Doubt::ClientsGiveUp) => Some(Waiver::ClientsGiveUp),
             // Nothing shows that the ports of the new Pod are meant to be open.
-            _ if health == Health::Down || pod.servers < self.set.servers => Some(Excuse::NotListening),
+            _ if health == Health::Down || pod.servers < self.set.servers => Some(Waiver::NotListening),
             _ => None,
         };
-        (health, excuse)
+        (health, waiver)
     }
 
     /// Decides whether a node belongs in [`Status::failing`].
@@ -256,7 +256,7 @@ impl Round<'_> {
     }
 
     fn health(&self, pod: &Pod) -> Health {
-        match ails(self.ctx, pod) {
+        match is_unhealthy(self.ctx, pod) {
             true if pod.ready() => Health::Failing,
             true if !is_unconfirmed(pod) => Health::Down,
             _ => Health::Good,
@@ -287,11 +287,11 @@ impl Round<'_> {
         };
         // A doubt counts against a revision that is on trial, unless the old Pod had it too.
         let is_new =
-            |doubt, excuse| new.doubt == Some(doubt) && !is_stable && !pods::is_excused(stored, spot.name, excuse);
-        let slowness = || is_new(Doubt::ClientsGiveUp, Excuse::ClientsGiveUp).then(|| giving_up(new)).flatten();
+            |doubt, waiver| new.doubt == Some(doubt) && !is_stable && !pods::is_waived(stored, spot.name, waiver);
+        let slowness = || is_new(Doubt::ClientsGiveUp, Waiver::ClientsGiveUp).then(|| giving_up(new)).flatten();
         let progress = match crash.filter(|_| !is_past).or_else(|| failing_work(new)).or_else(slowness) {
             Some(cause) => Progress::Failed(cause),
-            None if serves && !is_new(Doubt::NotListening, Excuse::NotListening) => Progress::Updated,
+            None if serves && !is_new(Doubt::NotListening, Waiver::NotListening) => Progress::Updated,
             None if spot.is_offline && new.created > node.ready_changed => Progress::Preparing,
             None => Progress::Starting,
         };

@@ -9,9 +9,9 @@ use dhow_agent::eviction::Availability;
 use dhow_files::walk;
 use dhow_volume::{NAME_BYTES, Usage};
 
-use crate::host::FileSystem;
+use crate::accounting::host::FileSystem;
+use crate::collections::small_map::SmallMap;
 use crate::layout::ContainerLogs;
-use crate::small_map::SmallMap;
 
 /// Bytes and files of a directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use dhow_agent::k8s::{Container, Pod, PodSpec};
 use dhow_agent::volumes::api_access;
 use serde::{Deserialize, Deserializer};
 
-use crate::interner::Interner;
+use crate::collections::interner::Interner;
 
 static SPECS: Interner<PodSpec> = Interner::new();
 static LABELS: Interner<BTreeMap<String, String>> = Interner::new();
