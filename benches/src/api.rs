@@ -11,7 +11,7 @@ mod sides;
 use crate::store::{VALUE_BYTES, bench_dir, name};
 use anyhow::{Context as _, bail};
 use dhow_client::{Client, Method};
-use loads::{CALLERS, Call, deliveries, fill, rate};
+use loads::{CALLERS, Call, deliveries, fill, load};
 use serde_json::json;
 use sides::{Side, Sides, Unit, User, median};
 use std::time::{Duration, Instant};
@@ -45,15 +45,29 @@ impl Size {
     }
 }
 
-pub(crate) async fn measure(size: Size) -> anyhow::Result<()> {
+/// `only` names the cases to run: `memory`, `lists`, `requests`, `roles` or `definitions`. All run if it is empty.
+pub(crate) async fn measure(size: Size, only: &[String]) -> anyhow::Result<()> {
+    let wants = |case: &str| only.is_empty() || only.iter().any(|it| it == case);
     let sides = Sides::start(&bench_dir()?).await?;
-    memory(&sides, "resident, idle", size).await?;
-    read_lists(&sides, size).await?;
-    read_and_write(&sides, size).await?;
-    ask_roles(&sides, size).await?;
-    use_definitions(&sides, size).await?;
+    if wants("memory") {
+        memory(&sides, "resident, idle", size).await?;
+    }
+    let create = |client, number| create_map(client, number, "list".to_owned());
+    sides.prepare(async |side| fill(side, CALLERS, size.of(MAPS), create).await).await?;
+    if wants("lists") {
+        read_lists(&sides, size).await?;
+    }
+    if wants("requests") {
+        read_and_write(&sides, size).await?;
+    }
+    if wants("roles") {
+        ask_roles(&sides, size).await?;
+    }
+    if wants("definitions") {
+        use_definitions(&sides, size).await?;
+    }
     drop(sides);
-    keep_definitions(size).await
+    if wants("memory") { keep_definitions(size).await } else { Ok(()) }
 }
 
 async fn memory(sides: &Sides, name: &str, size: Size) -> anyhow::Result<()> {
@@ -68,8 +82,6 @@ async fn create_map(client: Client, number: u64, label: String) -> anyhow::Resul
 /// Lists ConfigMaps of 1 KiB: uncompressed to the last byte in protobuf and JSON, and through client-go until decoded.
 async fn read_lists(sides: &Sides, size: Size) -> anyhow::Result<()> {
     let maps = size.of(MAPS);
-    let create = |client, number| create_map(client, number, "list".to_owned());
-    sides.prepare(async |side| fill(side, CALLERS, maps, create).await).await?;
     for form in ["application/vnd.kubernetes.protobuf", "application/json"] {
         let list = async |side: &Side| {
             let (client, mut times) = (side.client(User::Admin)?, Vec::new());
@@ -92,8 +104,15 @@ async fn read_lists(sides: &Sides, size: Size) -> anyhow::Result<()> {
         sides.compare(&format!("list of {maps} ConfigMaps in {form}"), Unit::Ms, list).await?;
     }
     let Some(lister) = client_go::Lister::build()? else { return Ok(()) };
-    let list = async |side: &Side| lister.list(&side.config(User::Admin), LISTS, maps);
-    sides.compare(&format!("list of {maps} ConfigMaps through client-go"), Unit::Ms, list).await
+    for (name, flags) in [
+        (format!("list of {maps} ConfigMaps through client-go"), &[][..]),
+        ("client-go alone, with the response in memory".to_owned(), &["-replay"]),
+        ("client-go without compression".to_owned(), &["-plain"]),
+    ] {
+        let list = async |side: &Side| lister.list(&side.config(User::Admin), LISTS, maps, flags);
+        sides.compare(&name, Unit::Ms, list).await?;
+    }
+    Ok(())
 }
 
 async fn read_and_write(sides: &Sides, size: Size) -> anyhow::Result<()> {
@@ -105,11 +124,9 @@ async fn read_and_write(sides: &Sides, size: Size) -> anyhow::Result<()> {
     };
     let create = |client, call: Call| create_map(client, call.number, "create".to_owned());
     let apply = |client, call: Call| objects::apply(client, call.caller, call.number);
-    sides.compare("gets", Unit::PerSecond, async |side| rate(side, User::Admin, length, get).await).await?;
-    sides.compare("creates", Unit::PerSecond, async |side| rate(side, User::Admin, length, create).await).await?;
-    sides
-        .compare("server-side applies", Unit::PerSecond, async |side| rate(side, User::Admin, length, apply).await)
-        .await
+    sides.compare_load("gets", async |side| load(side, User::Admin, length, get).await).await?;
+    sides.compare_load("creates", async |side| load(side, User::Admin, length, create).await).await?;
+    sides.compare_load("server-side applies", async |side| load(side, User::Admin, length, apply).await).await
 }
 
 /// The namespace of a number.
@@ -130,8 +147,8 @@ async fn ask_roles(sides: &Sides, size: Size) -> anyhow::Result<()> {
     };
     sides.prepare(give_leave).await?;
     let create = |client, call: Call| create_map(client, call.number, "worker".to_owned());
-    let creates = async |side: &Side| rate(side, User::Worker, size.length, create).await;
-    sides.compare("creates by a user with a Role", Unit::PerSecond, &creates).await?;
+    let creates = async |side: &Side| load(side, User::Worker, size.length, create).await;
+    sides.compare_load("creates by a user with a Role", &creates).await?;
     let add_namespace = |client: Client, number: u64| async move {
         let namespace = json!({"metadata": {"name": tenant(number + 1)}});
         objects::create(&client, "/api/v1/namespaces", namespace.to_string()).await
@@ -142,7 +159,7 @@ async fn ask_roles(sides: &Sides, size: Size) -> anyhow::Result<()> {
     };
     sides.prepare(async |side| fill(side, CALLERS, TENANTS - 1, add_namespace).await).await?;
     sides.prepare(async |side| fill(side, CALLERS, bindings, bind).await).await?;
-    sides.compare(&format!("the same among {bindings} role bindings"), Unit::PerSecond, creates).await
+    sides.compare_load(&format!("the same among {bindings} role bindings"), creates).await
 }
 
 async fn use_definitions(sides: &Sides, size: Size) -> anyhow::Result<()> {
@@ -158,8 +175,8 @@ async fn use_definitions(sides: &Sides, size: Size) -> anyhow::Result<()> {
     let create = |client: Client, call: Call| async move {
         objects::create(&client, objects::WIDGETS, objects::widget(call.number)).await
     };
-    let creates = async |side: &Side| rate(side, User::Admin, size.length, create).await;
-    sides.compare("creates of custom objects with CEL rules", Unit::PerSecond, creates).await?;
+    let creates = async |side: &Side| load(side, User::Admin, size.length, create).await;
+    sides.compare_load("creates of custom objects with CEL rules", creates).await?;
     let writes = size.of(WATCHED_WRITES);
     let map_events = async |side: &Side| deliveries(side, objects::CONFIG_MAPS, writes, create_map).await;
     sides.compare("events of ConfigMaps to 100 watchers", Unit::PerSecond, map_events).await?;

@@ -45,7 +45,7 @@ struct Args {
     /// Duration of each rate measurement, in seconds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
-    /// For `links` and `chain`: runs only these cases and paths, such as `kept,same,other`
+    /// For `links`, `api` and `chain`: runs only these cases and paths, such as `kept,same,other`
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     only: Vec<String>,
     /// For `traffic`: number of simulated agents
@@ -146,7 +146,8 @@ async fn main() -> anyhow::Result<()> {
         What::Links => network::links(network::Options { seconds, rounds: rounds(5), only: &args.only }).await,
         What::Sidecar => network::sidecar(),
         What::Api => {
-            api::measure(api::Size { length: Duration::from_secs(seconds.into()), divisor: args.divisor }).await
+            api::measure(api::Size { length: Duration::from_secs(seconds.into()), divisor: args.divisor }, &args.only)
+                .await
         }
         What::Store => store::measure(seconds, (args.members, args.callers)).await,
         What::Failover => store::failover::measure(rounds(50), &store::bench_dir()?).await,

@@ -29,12 +29,13 @@ impl Lister {
     }
 
     /// Returns the median time of `lists` lists of at least `items` ConfigMaps, in milliseconds.
-    pub(super) fn list(&self, config: &Config, lists: usize, items: u64) -> anyhow::Result<f64> {
+    pub(super) fn list(&self, config: &Config, lists: usize, items: u64, flags: &[&str]) -> anyhow::Result<f64> {
         let output = Command::new(self.0.path().join("lists"))
             .args(["-server", &config.server])
             .args(["-token", config.token.as_deref().unwrap_or_default()])
             .args(["-ca", config.ca_pem.as_deref().unwrap_or_default()])
             .args(["-lists", &lists.to_string(), "-items", &items.to_string()])
+            .args(flags)
             .stderr(Stdio::inherit())
             .output()?;
         ensure!(output.status.success(), "the list through client-go failed");

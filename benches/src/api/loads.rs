@@ -1,7 +1,7 @@
 //! Load generators for one API server. Each client has its own connection.
 
 use super::sides::{Side, User};
-use crate::store::load::closed_loop;
+use crate::store::load::{Outcome, closed_loop};
 use anyhow::{Context as _, bail};
 use dhow_client::{Client, Method};
 use http_body_util::BodyExt as _;
@@ -38,21 +38,26 @@ fn clients(side: &Side, user: User, count: usize) -> anyhow::Result<Arc<[Client]
     (0..count).map(|_| side.client(user)).collect()
 }
 
-/// Lets all callers send requests for a while, and gives how many were answered a second.
-pub(super) async fn rate<R>(
+/// Lets all callers send requests for a while, and gives their rate and latencies.
+pub(super) async fn load<R>(
     side: &Side,
     user: User,
     length: Duration,
     request: impl Fn(Client, Call) -> R + Clone + Send + 'static,
-) -> anyhow::Result<f64>
+) -> anyhow::Result<Outcome>
 where
     R: Future<Output = anyhow::Result<()>> + Send,
 {
-    let (clients, first) = (clients(side, user, CALLERS)?, next_load());
+    let clients = clients(side, user, CALLERS)?;
+    let first = next_load();
+    // A handshake is no part of a request's time.
+    for client in clients.iter() {
+        client.get("/version").await?;
+    }
     let outcome = closed_loop(CALLERS, length, move |caller, number| {
         request(clients[caller].clone(), Call { caller, number: first + number })
     });
-    Ok(outcome.await?.rate)
+    outcome.await
 }
 
 /// Lets callers send requests with the numbers below `count`, as fast as they can.

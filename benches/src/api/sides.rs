@@ -5,6 +5,7 @@ use crate::control::Control;
 use crate::figure;
 use crate::kubernetes::{ADMIN, Kubernetes, program};
 use crate::store::etcd;
+use crate::store::load::Outcome;
 use anyhow::Context as _;
 use dhow_client::{Client, Config};
 use std::any::Any;
@@ -132,20 +133,50 @@ impl Sides {
         unit: Unit,
         measure: impl AsyncFn(&Side) -> anyhow::Result<f64>,
     ) -> anyhow::Result<()> {
-        let (mut ours, mut theirs) = (Vec::new(), Vec::new());
+        let [ours, theirs] = self.take_turns(name, measure).await?;
+        print(name, unit, ours, theirs)
+    }
+
+    /// Compares the rate of a load, and its 99th percentile: the median of the turns, and the worst.
+    pub(super) async fn compare_load(
+        &self,
+        name: &str,
+        load: impl AsyncFn(&Side) -> anyhow::Result<Outcome>,
+    ) -> anyhow::Result<()> {
+        let [ours, theirs] = self.take_turns(name, load).await?;
+        let rates = |turns: &[Outcome]| turns.iter().map(|turn| turn.rate).collect();
+        let tails = |turns: &[Outcome]| turns.iter().map(|turn| turn.p99.as_secs_f64() * 1e3).collect::<Vec<_>>();
+        let worst = |turns: &[Outcome]| tails(turns).into_iter().reduce(f64::max).into_iter().collect();
+        print(name, Unit::PerSecond, rates(&ours), rates(&theirs))?;
+        print(&format!("p99 of {name}"), Unit::Ms, tails(&ours), tails(&theirs))?;
+        print(&format!("worst p99 of {name}"), Unit::Ms, worst(&ours), worst(&theirs))
+    }
+
+    /// Returns the results of Dhow and of its peer.
+    async fn take_turns<T>(
+        &self,
+        name: &str,
+        measure: impl AsyncFn(&Side) -> anyhow::Result<T>,
+    ) -> anyhow::Result<[Vec<T>; 2]> {
+        let mut ours = Vec::new();
+        let mut theirs = Vec::new();
         for _ in 0..TURNS {
             ours.push(measure(&self.ours).await.with_context(|| format!("{name}: Dhow"))?);
             if let Some(side) = &self.theirs {
                 theirs.push(measure(side).await.with_context(|| format!("{name}: kube-apiserver"))?);
             }
         }
-        let ours = median(ours).context("it was measured")?;
-        let told = median(theirs).map_or(String::new(), |theirs| {
-            format!("   kube-apiserver {}   ratio {:.2}", unit.show(theirs), unit.ratio(ours, theirs))
-        });
-        figure(name, format!("{}{told}", unit.show(ours)));
-        Ok(())
+        Ok([ours, theirs])
     }
+}
+
+fn print(name: &str, unit: Unit, ours: Vec<f64>, theirs: Vec<f64>) -> anyhow::Result<()> {
+    let ours = median(ours).context("it was measured")?;
+    let peer = median(theirs).map_or(String::new(), |theirs| {
+        format!("   kube-apiserver {}   ratio {:.2}", unit.show(theirs), unit.ratio(ours, theirs))
+    });
+    figure(name, format!("{}{peer}", unit.show(ours)));
+    Ok(())
 }
 
 /// The value in the middle; `None` of none.
