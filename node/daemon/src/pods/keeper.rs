@@ -79,7 +79,7 @@ impl Keeper {
     pub(super) async fn run(
         mut self,
         mut stored: mpsc::Receiver<Event<CompactPod>>,
-        mut writes: mpsc::UnboundedReceiver<Write>,
+        mut writes: mpsc::Receiver<Write>,
         runner: mpsc::Sender<Event<CompactPod>>,
         stop: Stop,
     ) {

@@ -48,6 +48,8 @@ use crate::sandbox::usage;
 const ANSWERS_MAX: usize = 1024;
 /// Changes of pods that wait for the loop; then the API server's flow control holds them back.
 const PODS_QUEUE_MAX: usize = 256;
+/// Statuses and deletions of kept Pods that wait for the keeper. A task that finds it full waits.
+const KEPT_WRITES_MAX: usize = 256;
 /// Pods in one page of a list. All Pods of a full node could exceed the size of one response.
 const PAGE: usize = 10_000;
 /// Containers that are being started at the same time: 64 for one namespace.
@@ -111,7 +113,7 @@ pub(crate) struct Runner {
     begun: BTreeMap<ContainerRef, oneshot::Sender<()>>,
     /// Statuses that wait to be told, one a pod at most.
     news: Vec<(PodRef, String)>,
-    keeper: mpsc::UnboundedSender<Write>,
+    keeper: mpsc::Sender<Write>,
     clock: PodClock,
     listed: bool,
     /// Set once the saved Pods have been started.
@@ -147,7 +149,7 @@ pub(crate) async fn keep_running(pods: Arc<Pods>, mut ipam: Ipam, stop: Stop) {
         #[expect(clippy::disallowed_methods, reason = "it buffers one ordered watch, and drops nothing")]
         let [(events, stored), (passed, changes)] = [(); 2].map(|()| mpsc::channel(PODS_QUEUE_MAX));
         #[expect(clippy::disallowed_methods, reason = "only the few kept Pods write to it")]
-        let (keeper, writes) = mpsc::unbounded_channel();
+        let (keeper, writes) = mpsc::channel(KEPT_WRITES_MAX);
         work.spawn(boxed(Keeper::new(pods.clone()).run(stored, writes, passed, stop.clone())));
         work.spawn(boxed(watch_pods(pods.feed.clone(), pods.location.node.clone(), events, stop.clone())));
         let runner = Runner::new(pods.clone(), ipam.clone(), keeper);
@@ -219,7 +221,7 @@ enum Woken {
 }
 
 impl Runner {
-    fn new(pods: Arc<Pods>, ipam: Ipam, keeper: mpsc::UnboundedSender<Write>) -> Self {
+    fn new(pods: Arc<Pods>, ipam: Ipam, keeper: mpsc::Sender<Write>) -> Self {
         #[expect(clippy::disallowed_methods, reason = "the loop drains it without waiting for any Pod")]
         let (answers, inbox) = mpsc::channel(ANSWERS_MAX);
         let agent = Agent::new(dhow_agent::Config {
@@ -616,9 +618,12 @@ impl Runner {
             }
             Out::WriteStatus { pod, status } => self.news.push((pod, status)),
             Out::DeletePod(pod) if pods.last_known.keeps(pod.uid.as_str()) => {
-                // The keeper ends only when the node stops.
-                let _stopping = self.keeper.send(Write::Deleted(pod.uid.clone()));
-                return Some(In::Deleted { uid: pod.uid, outcome: Written::Ok });
+                let keeper = self.keeper.clone();
+                self.leave(async move {
+                    // The keeper ends only when the node stops.
+                    let _stopping = keeper.send(Write::Deleted(pod.uid.clone())).await;
+                    Some(In::Deleted { uid: pod.uid, outcome: Written::Ok })
+                });
             }
             Out::DeletePod(pod) => {
                 let is_leaving = self.agent.object(&pod.uid).is_some_and(|it| sessions::is_leaving(it));
@@ -649,7 +654,7 @@ impl Runner {
                 pods.last_known.notice(*pods.client.generation().borrow());
                 for ((pod, mut outcome), (_, status)) in outcomes.into_iter().zip(news) {
                     if matches!(outcome, Written::Gone) && pods.last_known.keeps(pod.uid.as_str()) {
-                        let _stopping = keeper.send(Write::Status(pod.uid.clone(), status));
+                        let _stopping = keeper.send(Write::Status(pod.uid.clone(), status)).await;
                         outcome = Written::Ok;
                     }
                     // Without a loop nobody waits for the answer.
