@@ -10,7 +10,7 @@ use dhow_testing::ON_FULL_DISKS;
 use crate::harness::{eventually, launcher, own_address};
 use crate::members::Member;
 
-/// A pod that says what a file of its volume holds, whose name its environment has.
+/// A pod that says what a file of its volume holds, whose name its environment has. The toolbox says the same.
 const SPEAKER: &str = "
 apiVersion: v1
 kind: ConfigMap
@@ -30,6 +30,7 @@ spec:
     command: [tool, follow, /words/$(NAME)]
     env: [{name: NAME, valueFrom: {configMapKeyRef: {name: words, key: name}}}]
     volumeMounts: [{name: words, mountPath: /words}]
+  - {name: shell, image: busybox, command: [sh, -c, 'echo a word; sleep 3600']}
 ";
 
 /// Returns the agent's log files whose names contain a text.
@@ -67,7 +68,7 @@ fn pods_start_with_their_node_though_no_control_node_answers() {
     let manifest = dir.path().join("speaker.yaml");
     fs::write(&manifest, SPEAKER).unwrap();
     server.dhow(&["apply", "-f", manifest.to_str().unwrap()]);
-    is_spoken(&data, 1);
+    is_spoken(&data, 2);
     eventually(|| {
         let known = fs::read_to_string(data.join("last-known")).unwrap_or_default();
         if known.contains("\"phase\":\"Running\"") { Ok(()) } else { Err(known) }
@@ -75,11 +76,11 @@ fn pods_start_with_their_node_though_no_control_node_answers() {
 
     let mut again = agent();
     drop(first);
-    fs::write(&manifest, SPEAKER.replace("a word", "changed offline")).unwrap();
+    fs::write(&manifest, SPEAKER.replace("word: a word", "word: changed offline")).unwrap();
     server.dhow(&["apply", "-f", manifest.to_str().unwrap()]);
     server.kill();
     let _second = again.spawn().unwrap();
-    is_spoken(&data, 2);
+    is_spoken(&data, 4);
 
     // From now on the control node's word holds.
     server.restart();

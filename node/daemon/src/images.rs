@@ -170,6 +170,10 @@ impl Images {
         let name = by_digest.as_deref().unwrap_or(name);
         let prospect = self.store.prospect(name, policy, self.sources(&secrets, &had)).await;
         let asks = prospect == PullPlan::Asks;
+        // The registry cannot confirm now that it has no program of that name.
+        if asks && is_offline && toolbox::may_stand_in_for(name) && image_ids(pod).any(toolbox::is_toolbox_id) {
+            return self.toolbox_for(name).await;
+        }
         let (image, took_ms) = if let PullPlan::Here(image) = prospect {
             (*image, 0)
         } else {
@@ -370,6 +374,11 @@ fn pins(pod: &Pod) -> impl Iterator<Item = (&str, &str)> {
 
 /// The digests of the images that a pod's containers have had, as its status tells them.
 fn images_of(pod: &Pod) -> BTreeSet<String> {
+    image_ids(pod).filter_map(|id| Some(id.split_once('@')?.1.to_owned())).collect()
+}
+
+/// Returns the `imageID` of each container in a Pod's status.
+fn image_ids(pod: &Pod) -> impl Iterator<Item = &str> {
     let status = pod.status.iter();
     let containers = status.flat_map(|status| {
         status
@@ -378,7 +387,7 @@ fn images_of(pod: &Pod) -> BTreeSet<String> {
             .chain(&status.init_container_statuses)
             .chain(&status.ephemeral_container_statuses)
     });
-    containers.flatten().filter_map(|container| Some(container.image_id.split_once('@')?.1.to_owned())).collect()
+    containers.flatten().map(|container| container.image_id.as_str())
 }
 
 /// The pull secrets that a pod names; those of its ServiceAccount stand there since it was made.

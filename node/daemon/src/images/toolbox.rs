@@ -60,6 +60,11 @@ pub(crate) fn is_toolbox(image: &Image) -> bool {
     image.reference == dhow_toolbox::IMAGE
 }
 
+/// Whether an `imageID` names the toolbox of any release.
+pub(crate) fn is_toolbox_id(id: &str) -> bool {
+    id.split_once('@').is_some_and(|(name, _)| dhow_toolbox::is_image(name))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
