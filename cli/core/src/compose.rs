@@ -7,6 +7,7 @@
 //! in an error or a warning: `node` tracks the keys that the conversion has read, and reports all others.
 
 pub mod anonymous;
+mod compat;
 mod container;
 mod convert;
 mod image;

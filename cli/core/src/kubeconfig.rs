@@ -3,14 +3,15 @@
 //! Only the cluster's own entries change, and the form of Dhow's extension in those of other clusters. Everything else
 //! keeps its content and order, but not its comments.
 
+use crate::compat::kubeconfig::{remove_common_user, wrap_server_lists};
 use crate::yaml::{self, YamlError};
 use serde_json::{Map, Value as Tree, json};
 
 /// The extension by which an own entry is known: it lists all addresses of the cluster's API.
-const SERVERS_EXTENSION: &str = "dhow.dev/servers";
+pub(crate) const SERVERS_EXTENSION: &str = "dhow.dev/servers";
 
 /// The name of the administrator in the cluster's own kubeconfig. kubeadm gives it to its administrators, too.
-const USER_COMMON: &str = "kubernetes-admin";
+pub(crate) const USER_COMMON: &str = "kubernetes-admin";
 
 /// The administrator's name in a merged file.
 const USER: &str = "dhow-admin";
@@ -145,11 +146,11 @@ fn beside_others(mut own: Map<String, Tree>, file: &Map<String, Tree>) -> Map<St
     own
 }
 
-fn entries<'a>(file: &'a Map<String, Tree>, list: &str) -> impl Iterator<Item = &'a Tree> + Clone {
+pub(crate) fn entries<'a>(file: &'a Map<String, Tree>, list: &str) -> impl Iterator<Item = &'a Tree> + Clone {
     file.get(list).and_then(Tree::as_array).into_iter().flatten()
 }
 
-fn retain(file: &mut Map<String, Tree>, list: &str, keep: impl Fn(&Tree) -> bool) {
+pub(crate) fn retain(file: &mut Map<String, Tree>, list: &str, keep: impl Fn(&Tree) -> bool) {
     if let Some(entries) = file.get_mut(list).and_then(Tree::as_array_mut) {
         entries.retain(keep);
     }
@@ -167,28 +168,6 @@ fn remove_former_members(file: &mut Map<String, Tree>, own: &Map<String, Tree>) 
     let gone: Vec<Tree> = entries(file, "clusters").filter(is_own).map(|cluster| cluster["name"].clone()).collect();
     retain(file, "clusters", |cluster| !gone.contains(&cluster["name"]));
     retain(file, "contexts", |context| !gone.contains(&context["context"]["cluster"]));
-}
-
-/// Removes the administrator whom earlier versions wrote under the common name, unless another context uses it.
-fn remove_common_user(file: &mut Map<String, Tree>, before: &Map<String, Tree>, own: &Map<String, Tree>) {
-    let uses = |context: &Tree| context["context"]["user"] == USER_COMMON;
-    let is_own = |context: &Tree| entries(own, "contexts").any(|known| known["name"] == context["name"]);
-    if entries(before, "contexts").any(|context| uses(context) && is_own(context))
-        && !entries(file, "contexts").any(uses)
-    {
-        retain(file, "users", |user| user["name"] != USER_COMMON);
-    }
-}
-
-/// Puts the bare lists of servers that earlier releases wrote into objects. The Java client fabric8 refuses the whole
-/// file if any cluster has such a list.
-fn wrap_server_lists(file: &mut Map<String, Tree>) {
-    let clusters = file.get_mut("clusters").and_then(Tree::as_array_mut).into_iter().flatten();
-    let extensions =
-        clusters.filter_map(|cluster| cluster.pointer_mut("/cluster/extensions")?.as_array_mut()).flatten();
-    for entry in extensions.filter(|entry| entry["name"] == SERVERS_EXTENSION && entry["extension"].is_array()) {
-        entry["extension"] = json!({"servers": entry["extension"].take()});
-    }
 }
 
 #[cfg(test)]

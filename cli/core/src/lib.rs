@@ -18,6 +18,7 @@
 
 pub mod application;
 pub mod columns;
+mod compat;
 pub mod compose;
 pub mod copy;
 pub mod describe;

@@ -8,14 +8,16 @@
 //! * A revision leaves the first wave only after it has run there. A node updates only after its permission is
 //!   stored, and until then a DaemonSet gives it the stable template (`waves/`).
 
+mod compat;
 pub mod restore;
 pub mod update;
 mod version;
 pub mod waves;
 mod wire;
 
+pub use compat::predates_reports;
 pub use version::{InvalidVersion, Version};
 pub use wire::{
     FIRMWARE_LABEL, Failure, LOG_LINE_BYTES_MAX, LOG_LINES_MAX, Phase, Progress, REPORT_ANNOTATION, REQUEST_ANNOTATION,
-    RESTART_ANNOTATION, Reason, Report, Request, Unable, predates_reports,
+    RESTART_ANNOTATION, Reason, Report, Request, Unable,
 };

@@ -5,6 +5,7 @@ use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 
 use crate::Version;
+use crate::compat::predates_reports;
 
 /// Holds a [`Request`] as JSON. Removing it cancels a download and keeps the running version.
 pub const REQUEST_ANNOTATION: &str = "dhow.dev/agent-update";
@@ -156,11 +157,6 @@ impl Report {
             Progress::Pending
         }
     }
-}
-
-/// Returns whether a Node's agent is from 0.1 to 0.3, which register without a version or as 0.1.0.
-pub fn predates_reports(node: &Tree) -> bool {
-    matches!(meta::text(node, "status.nodeInfo.kubeletVersion").split_once("+dhow"), Some((_, "" | ".0.1.0")))
 }
 
 /// The result of [`Report::progress`].

@@ -1,8 +1,8 @@
 //! The builder: it joins a cluster, starts a node, and runs it until its program ends.
 //!
-//! `setters` has the settings, `name` derives a name from the machine, and `from_config` is the API of 0.1 to 0.6.
+//! `setters` has the settings, `name` derives a name from the machine, and `compat` is the API of 0.1 to 0.6.
 
-mod from_config;
+mod compat;
 mod name;
 mod setters;
 

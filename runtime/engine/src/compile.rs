@@ -15,8 +15,6 @@ mod compose;
 mod confine;
 pub(crate) mod dedicated_pool;
 pub(crate) mod features;
-#[cfg(feature = "compiler")]
-mod first_format;
 mod go;
 pub(crate) mod inspect;
 mod interfaces;

@@ -7,6 +7,7 @@
 //!
 //! | folder | purpose |
 //! |---|---|
+//! | `compat` | convert compiled code for the agents of earlier releases |
 //! | `compile` | inspect, adapt and compile a program, locally or remotely; cache its code |
 //! | `serve` | serve HTTP requests with instances |
 //! | `triggers` | call instances with Redis messages, scheduled times and `wasmcloud:messaging` |
@@ -30,6 +31,7 @@
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
 
 mod command;
+mod compat;
 mod compile;
 mod container;
 mod cpu;

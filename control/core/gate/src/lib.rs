@@ -29,6 +29,7 @@ pub mod access;
 pub mod aggregation;
 pub mod audit;
 pub mod bucket;
+mod compat;
 pub mod conditions;
 mod dynamic_admission;
 pub mod fairness;

@@ -16,7 +16,7 @@ mod create;
 mod delete;
 mod draft;
 mod eviction;
-mod managers;
+pub(crate) mod managers;
 mod rehearsal;
 mod rules;
 mod scale;

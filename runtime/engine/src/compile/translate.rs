@@ -10,13 +10,14 @@ use dhow_runtime_contract::code::CodeFormat;
 use rustix::process::{Resource, Rlimit, getpriority_process, getrlimit, setpriority_process, setrlimit};
 use wasmparser::WasmFeatures;
 
+use crate::compat::first_format;
 use crate::compile::features::{refuse_shared_memory, used_of};
 use crate::compile::limits::CompileLimits;
 use crate::compile::linkers::{EngineFamily, OF_WASI_0_3_1, WIDE_ARITHMETIC, settings};
 use crate::compile::process::{CODE_LOW_MEMORY, CODE_TIME, CompileReport, REPORT_PREFIX, UNCONFINED_PREFIX, read};
 use crate::compile::program::{self, LoadError};
 use crate::compile::target::{Processor, Target};
-use crate::compile::{adapt, bundle, candidates, compose, confine, first_format};
+use crate::compile::{adapt, bundle, candidates, compose, confine};
 
 /// How often the child looks whether its parent is there, and at the clock.
 const WATCH_EVERY: Duration = Duration::from_millis(250);

@@ -9,11 +9,9 @@ use dhow_api::{Tree, meta};
 const MANAGED_FIELDS: &str = "metadata.managedFields";
 
 /// The field manager of the controllers. Tools such as Argo CD are configured with Kubernetes' name for it.
-const CONTROLLERS: &str = "kube-controller-manager";
+pub(crate) const CONTROLLERS: &str = "kube-controller-manager";
 /// The field manager of agents.
 const AGENTS: &str = "kubelet";
-/// The name that earlier releases stored for both.
-const FORMER: &str = "dhow-control";
 
 /// Records an update in the version of its request. Both trees are in the stored form; a new object has no `old`.
 pub(super) fn track(ctx: &Context<'_>, served: &Kind, old: Option<&Tree>, new: &mut Tree, subresource: &str) {
@@ -32,9 +30,4 @@ pub(super) fn track(ctx: &Context<'_>, served: &Kind, old: Option<&Tree>, new: &
     let mut tracked = super::shown(served, new);
     owners::track(served, old.as_ref(), &mut tracked, by, ctx.conversions);
     meta::set_or_remove(new, MANAGED_FIELDS, meta::remove(&mut tracked, MANAGED_FIELDS));
-}
-
-/// Renames the entries of earlier releases. Only for an object that is stored anyway: a no-op write must stay one.
-pub(super) fn rename_former(tree: &mut Tree) {
-    owners::rename(tree, FORMER, CONTROLLERS);
 }

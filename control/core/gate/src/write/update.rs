@@ -6,9 +6,10 @@ use super::admission::volumes::replication;
 use super::admission::{self, Attributes, approval};
 use super::draft::Old;
 use super::{
-    By, Context, Draft, Name, Plan, Reply, by_node, consult, create, existing, key_of, managers, put, put_parts, rules,
+    By, Context, Draft, Name, Plan, Reply, by_node, consult, create, existing, key_of, put, put_parts, rules,
     settle_form, settle_namespace, settle_type, track, tree_of,
 };
+use crate::compat;
 use crate::dynamic_admission::Operation;
 use crate::media::PatchType;
 use dhow_api::Tree;
@@ -405,7 +406,7 @@ fn store(
     if owners::is_unchanged(&new, old_tree) {
         return Ok(Plan::answer(Reply::Tree(old_tree.clone()), 200));
     }
-    managers::rename_former(&mut new);
+    compat::rename_former_manager(&mut new);
     let op = put(ctx, kind, old.key.clone(), &new, Expect::At(old.revision))?;
     let lazy = kind.is_heartbeat(&new, old_tree);
     let plan = Plan { lazy, ..Plan::write(op, Reply::Stored, 200).with(claimed) };
@@ -436,7 +437,7 @@ pub(super) fn store_changed(
     if new == old_tree {
         return Ok(Plan { warnings, ..Plan::answer(plain_reply(reply, new), code) });
     }
-    managers::rename_former(&mut new);
+    compat::rename_former_manager(&mut new);
     let written = put(ctx, kind, old.key.clone(), &new, Expect::At(old.revision))?;
     let plan = Plan { warnings, ..Plan::write(written, reply, code) };
     if ctx.dry_run { plan.dry(new) } else { Ok(plan) }

@@ -4,10 +4,10 @@
 //! again after a crash or a lost connection.
 
 mod attempts;
+mod compat;
 mod delivery;
 mod handlers;
 mod leaving;
-mod old_sessions;
 mod replay;
 mod session;
 mod set_aside;
@@ -105,7 +105,7 @@ pub(crate) async fn subscribe(components: &[(&SpinComponent, &Template)], log: N
     let Some((trigger, template)) = first else { return Ok(Vec::new()) };
     let failed = |error: Error| format!("subscribing at the MQTT broker failed: {error}");
     let mut login = login(template, trigger).map_err(failed)?;
-    let mut old_sessions = old_sessions::names(&login, template.net().identity(), components);
+    let mut old_sessions = compat::old_sessions(&login, template.net().identity(), components);
     if login.client_id.is_empty() {
         let pod = template.net().identity();
         login.client_id = match login.is_clean {

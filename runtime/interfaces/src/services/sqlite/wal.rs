@@ -5,14 +5,13 @@
 //!
 //! The connections of a database share a [`Log`]. It starts empty, and is applied to the database (`recovery`) when the
 //! last one closes or is killed, or when all are idle (`idle`, `schedule`).
-//! While an agent of 0.5 may have to read the log, it is stored in that release's form (`journal`).
+//! While an agent of 0.5 may have to read the log, it is stored in that release's form (`compat`).
 
+mod compat;
 mod frames;
 mod idle;
 mod index;
-mod journal;
 mod log_file;
-mod records;
 mod recovery;
 mod salvage;
 mod schedule;
@@ -36,11 +35,12 @@ use rustix::io::Errno;
 use super::file::{DATABASE, JOURNAL, WAL};
 use super::threads::clean_up;
 use crate::stores::databases::DatabaseFile;
+pub(super) use compat::records::Records;
+use compat::{journal, records};
 use frames::Frames;
 pub(super) use idle::Resumed;
 pub(super) use index::{Locks, Taken};
 pub(super) use log_file::{LogFile, Unwritten};
-pub(super) use records::Records;
 pub(super) use salvage::RECOVERED;
 pub(super) use space::{checkpoint_pages, overdraft};
 

@@ -10,32 +10,33 @@ use std::sync::Arc;
 
 use dhow_volume::Damage;
 
-use super::super::file::JOURNAL;
-use super::frames::Frames;
-use super::index::FRAMES_MAX;
-use super::{exclude, head, is_page_size, journal, page_bytes, recovery, u32_at};
+use super::super::frames::Frames;
+use super::super::index::FRAMES_MAX;
+use super::super::{exclude, head, is_page_size, page_bytes, recovery, u32_at};
+use super::journal;
+use crate::services::sqlite::file::JOURNAL;
 use crate::stores::databases::DatabaseFile;
 
 const SECTOR_BYTES: usize = 4096;
 
-pub(in super::super) struct Records {
+pub(in crate::services::sqlite) struct Records {
     file: Arc<File>,
     page_bytes: u64,
     /// The offset of the latest content of each page, by its number.
     pages: BTreeMap<u32, u64>,
     database_pages: u32,
-    pub(super) count: u64,
+    pub(in super::super) count: u64,
     /// Its own checksums and fields show no damage.
-    pub(in super::super) is_whole: bool,
+    pub(in crate::services::sqlite) is_whole: bool,
 }
 
 /// Tells whether the journal is such a log, rather than a real rollback journal.
-pub(super) fn is_log(at: &DatabaseFile) -> io::Result<bool> {
+pub(in super::super) fn is_log(at: &DatabaseFile) -> io::Result<bool> {
     Ok(head(at, JOURNAL)?.get(28..36) == Some(journal::TAG))
 }
 
 /// Tells whether the end of a log after `count` records is a zeroed sector, behind which the records go on.
-pub(super) fn has_gap(at: &DatabaseFile, file: &File, page_bytes: u64, count: u64) -> io::Result<bool> {
+pub(in super::super) fn has_gap(at: &DatabaseFile, file: &File, page_bytes: u64, count: u64) -> io::Result<bool> {
     let start = |frame| journal::page(page_bytes, frame) - 4;
     let len = page_bytes as usize;
     if at.read(file, SECTOR_BYTES, start(count) / SECTOR_BYTES as u64 * SECTOR_BYTES as u64)? != [0; SECTOR_BYTES] {
@@ -51,7 +52,7 @@ pub(super) fn has_gap(at: &DatabaseFile, file: &File, page_bytes: u64, count: u6
 }
 
 impl Records {
-    pub(super) fn read(at: &DatabaseFile, file: Arc<File>, database: &File) -> io::Result<Self> {
+    pub(in super::super) fn read(at: &DatabaseFile, file: Arc<File>, database: &File) -> io::Result<Self> {
         let header = at.read(&file, 28, 0)?;
         let stated = Some(u64::from(u32_at(&header, 24))).filter(is_page_size);
         let page_bytes = page_bytes(at, database)?.or(stated).unwrap_or(dhow_volume::PAGE_BYTES);
@@ -81,33 +82,39 @@ impl Records {
     }
 
     /// Returns where the log has the byte at this offset of the database. Does not block.
-    pub(in super::super) fn find(&self, offset: u64) -> Option<(&Arc<File>, u64)> {
+    pub(in crate::services::sqlite) fn find(&self, offset: u64) -> Option<(&Arc<File>, u64)> {
         let page = self.pages.get(&u32::try_from(offset / self.page_bytes + 1).ok()?)?;
         Some((&self.file, page + offset % self.page_bytes))
     }
 
-    pub(in super::super) fn database_bytes(&self) -> u64 {
+    pub(in crate::services::sqlite) fn database_bytes(&self) -> u64 {
         u64::from(self.database_pages) * self.page_bytes
     }
 
-    pub(in super::super) fn is_empty(&self) -> bool {
+    pub(in crate::services::sqlite) fn is_empty(&self) -> bool {
         self.count == 0
     }
 
     /// Tells whether the log still waits to be applied.
-    pub(in super::super) fn is_pending(&self, at: &DatabaseFile) -> io::Result<bool> {
+    pub(in crate::services::sqlite) fn is_pending(&self, at: &DatabaseFile) -> io::Result<bool> {
         at.names(JOURNAL, &self.file)
     }
 
     /// Applies a verified log or sets it aside, unless another container has done so. The caller holds the database's slot.
-    pub(in super::super) fn conclude(&self, at: &DatabaseFile, is_good: bool) -> io::Result<()> {
+    pub(in crate::services::sqlite) fn conclude(&self, at: &DatabaseFile, is_good: bool) -> io::Result<()> {
         let database = if self.is_pending(at)? { exclude(at)? } else { None };
         // Pages of zeros can look like a gap, so that must not cost the records before it.
         let is_damaged = !is_good || has_gap(at, &self.file, self.page_bytes, self.count)?;
         database.map_or(Ok(()), |database| self.finish(at, &database.0, is_good, is_damaged))
     }
 
-    pub(super) fn finish(&self, at: &DatabaseFile, database: &File, applies: bool, is_damaged: bool) -> io::Result<()> {
+    pub(in super::super) fn finish(
+        &self,
+        at: &DatabaseFile,
+        database: &File,
+        applies: bool,
+        is_damaged: bool,
+    ) -> io::Result<()> {
         if is_damaged {
             at.report(Damage::Log);
         }

@@ -15,28 +15,28 @@ use std::sync::Arc;
 
 use dhow_volume::Flush;
 
-use super::super::file::{JOURNAL_MAGIC, MAGIC};
-use super::super::place::Place;
-use super::frames::{self, FRAME_HEADER_BYTES};
-use super::{Active, u32_at};
+use super::super::frames::{self, FRAME_HEADER_BYTES};
+use super::super::{Active, u32_at};
+use crate::services::sqlite::file::{JOURNAL_MAGIC, MAGIC};
+use crate::services::sqlite::place::Place;
 use crate::stores::databases::DatabaseFile;
 
 /// Follows SQLite's fields of the header, and tells a log from a real rollback journal.
-pub(super) const TAG: &[u8] = b"dhow-log";
+pub(in super::super) const TAG: &[u8] = b"dhow-log";
 const HEADER_BYTES: u32 = 512;
 const NUMBER_BYTES: u64 = 4;
 
 /// Returns the offset of a frame's page.
-pub(super) fn page(page_bytes: u64, frame: u64) -> u64 {
+pub(in super::super) fn page(page_bytes: u64, frame: u64) -> u64 {
     u64::from(HEADER_BYTES) + frame * (page_bytes + 2 * NUMBER_BYTES) + NUMBER_BYTES
 }
 
-pub(super) fn checksum(page: &[u8]) -> u32 {
+pub(in super::super) fn checksum(page: &[u8]) -> u32 {
     (1..).map_while(|step| page.len().checked_sub(200 * step).filter(|at| *at > 0)).map(|at| u32::from(page[at])).sum()
 }
 
 /// Returns the frame whose page starts at this offset of a `-wal` file.
-pub(super) fn frame_at(page_bytes: u64, offset: u64) -> Option<u64> {
+pub(in super::super) fn frame_at(page_bytes: u64, offset: u64) -> Option<u64> {
     let offset = offset.checked_sub((frames::HEADER_BYTES + FRAME_HEADER_BYTES) as u64)?;
     let frame_bytes = FRAME_HEADER_BYTES as u64 + page_bytes;
     offset.is_multiple_of(frame_bytes).then(|| offset / frame_bytes)
@@ -45,7 +45,7 @@ pub(super) fn frame_at(page_bytes: u64, offset: u64) -> Option<u64> {
 /// Translates one connection's writes to a `-wal` file. Salts and checksums are dropped: SQLite needs them only to
 /// rebuild the index, which lives as long as the log.
 #[derive(Default)]
-pub(super) struct Translator {
+pub(in super::super) struct Translator {
     /// The frame whose page was written last, which its header follows.
     frame: Option<u64>,
     /// The page numbers of the frames that this connection has written since its last commit, and the frame after them.
@@ -54,7 +54,13 @@ pub(super) struct Translator {
 
 impl Translator {
     /// Returns whether the write has ended a transaction.
-    pub(super) fn write(&mut self, place: &Place, log: Arc<Active>, bytes: &[u8], offset: u64) -> io::Result<bool> {
+    pub(in super::super) fn write(
+        &mut self,
+        place: &Place,
+        log: Arc<Active>,
+        bytes: &[u8],
+        offset: u64,
+    ) -> io::Result<bool> {
         let syncs = place.syncs.get();
         match (frame_at(log.page_bytes, offset), bytes.len(), self.frame.take()) {
             (Some(frame), len, _) if len as u64 == log.page_bytes => {
@@ -135,7 +141,7 @@ impl Active {
     }
 
     /// Ends playback before `frame`. SQLite writes there again after a checkpoint, or after a commit that has failed.
-    pub(super) fn cut(&self, at: &DatabaseFile, frame: u64, syncs: bool) -> io::Result<()> {
+    pub(in super::super) fn cut(&self, at: &DatabaseFile, frame: u64, syncs: bool) -> io::Result<()> {
         if frame < self.space.lock().records {
             self.write_number(at, frame, 0)?;
             self.sync_if(at, syncs)?;

@@ -27,7 +27,11 @@ enum Found {
 }
 
 /// Returns their client IDs. With an ID in the address, the first trigger's session is the current one.
-pub(super) fn names(login: &Login, pod: &PodIdentity, components: &[(&SpinComponent, &Template)]) -> Vec<String> {
+pub(super) fn old_sessions(
+    login: &Login,
+    pod: &PodIdentity,
+    components: &[(&SpinComponent, &Template)],
+) -> Vec<String> {
     let triggers = components.iter().flat_map(|(spin, _)| spin.mqtt_triggers().map(|it| (&spin.id, it.index)));
     let name = |(component, index): (&String, usize)| {
         let suffix = if index == 0 { String::new() } else { format!(".{}", index + 1) };
