@@ -5,6 +5,8 @@
 //! cannot compile programs.
 
 #[cfg(feature = "control")]
+mod apply;
+#[cfg(feature = "control")]
 mod cluster;
 mod command;
 mod config_file;

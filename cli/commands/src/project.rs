@@ -7,8 +7,10 @@ pub(crate) mod host_ports;
 pub(crate) mod ignored;
 pub(crate) mod image;
 pub(crate) mod local;
+pub(crate) mod program;
 pub(crate) mod rollout;
 mod selection;
+pub(crate) mod site;
 
 use crate::kube::{self, Session};
 use crate::output;

@@ -84,6 +84,18 @@ fn modules_import_only_from_lower_layers() {
 }
 
 #[test]
+fn projects_do_not_call_commands() {
+    let layers: Layers = &[&["apply", "kube", "output", "paths", "signals", "waiting"], &["project"]];
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("cli/commands").join("src");
+    for file in sources(&root.join("project")).into_iter().chain([root.join("project.rs")]) {
+        let module = file.strip_prefix(&root).unwrap().with_extension("");
+        let module = module.to_str().unwrap();
+        let found = violations(layers, module, &fs::read_to_string(&file).unwrap());
+        assert!(found.is_empty(), "`{module}` imports {found:?}");
+    }
+}
+
+#[test]
 fn every_form_of_an_upward_import_is_found() {
     let cases: &[(&str, &str, &[&str])] = &[
         ("store/write", "use crate::clock::now; use crate::store::Store; use super::view;", &[]),

@@ -2,8 +2,7 @@
 
 use super::ignored::{Ignored, resolve, rules_at};
 use super::image::Image;
-use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS, selection};
-use crate::verbs::develop::site;
+use super::{Component, DEVELOPMENT_MANIFESTS, MANIFEST_PATTERNS, MANIFESTS, selection, site};
 use crate::{output, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::project::ignore::Rules;

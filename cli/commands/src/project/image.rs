@@ -1,7 +1,8 @@
 //! Loads the result of a build, checks that it can run, and pushes it.
 
+use super::program::{check, pack_spin_app, read, runnable};
+use super::site;
 use crate::kube::Session;
-use crate::verbs::develop::{push, run, site};
 use anyhow::Context as _;
 use dhow_client::resource_path;
 use dhow_image::{Reference, SpinApp, Upload};
@@ -34,11 +35,11 @@ impl Image {
     /// Leaves files out of a Spin application.
     pub(super) async fn load_without(path: &Path, withheld: &BTreeSet<PathBuf>) -> anyhow::Result<Self> {
         let content = match SpinApp::manifest_at(path) {
-            Some(manifest) => Content::Spin(push::pack_spin_app(&manifest, withheld).await?),
+            Some(manifest) => Content::Spin(pack_spin_app(&manifest, withheld).await?),
             None => Content::Plain(match path.is_dir() {
                 true if site::is_site(path) => site::pack(path)?,
                 true => dhow_image::pack(path)?,
-                false => push::read(path)?.into(),
+                false => read(path)?.into(),
             }),
         };
         let programs: Vec<(String, &[u8])> = match &content {
@@ -50,9 +51,9 @@ impl Image {
         let mut problem = None;
         for (name, program) in programs {
             let description = dhow_engine::describe(program).with_context(|| format!("`{name}`"))?;
-            push::check(&format!("`{name}`"), program)?;
+            check(&format!("`{name}`"), program)?;
             entry = entry.filter(|entry| *entry == EntryPoint::Http).or(description.entry);
-            problem = problem.or(run::runnable(&name, program).err());
+            problem = problem.or(runnable(&name, program).err());
         }
         let selected = if let Content::Spin(app) = &content { app.selected.clone() } else { Vec::new() };
         Ok(Self { path: path.to_owned(), entry, problem, selected, content })

@@ -1,8 +1,8 @@
 //! Applies a project's objects, and waits for its workloads.
 
+use crate::apply::{self, DryRun};
 use crate::kube::{Discovery, Resource, Session, escape, items, name_of};
 use crate::output;
-use crate::verbs::objects::apply::{self, DryRun};
 use crate::waiting::explaining;
 use anyhow::{Context as _, anyhow, bail};
 use dhow_api::meta;

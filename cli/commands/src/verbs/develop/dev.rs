@@ -10,6 +10,7 @@ use crate::kube::{Global, Session};
 use crate::project::host_ports::HostPorts;
 use crate::project::rollout::{self, Rollout};
 use crate::project::{self, Component, Project, build, local};
+use crate::verbs::develop::local_cluster;
 use crate::verbs::develop::run::SETTLE_TIME;
 use crate::verbs::serve::background;
 use crate::{output, paths, signals};
@@ -74,7 +75,7 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
         bail!("`dhow dev` is already running in `{}`", project.root.display());
     }
     let listener = proxy::listen(args.port).await?;
-    let has_started_cluster = local::start(global).await?;
+    let has_started_cluster = local_cluster::start(global).await?;
     let session = Arc::new(global.session()?);
     check_cluster(&session, &args).await?;
     // Each run holds a shared lock on the data directory, so that none stops the cluster under another.

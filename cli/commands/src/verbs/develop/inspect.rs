@@ -3,7 +3,7 @@
 use crate::kube::{Global, Session};
 use crate::listing::Format;
 use crate::output;
-use crate::verbs::develop::push;
+use crate::project::program;
 use anyhow::{Context as _, bail};
 use dhow_engine::Description;
 use dhow_image::{Image, Keyring, Registries, Sources, Store};
@@ -69,7 +69,7 @@ async fn find(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
         Source::File(path) if path.is_dir() => {
             bail!("`{}` is a directory: specify a Wasm file in it, or an image", path.display());
         }
-        Source::File(path) => vec![Found { bytes: push::read(path)?, ..Found::default() }],
+        Source::File(path) => vec![Found { bytes: program::read(path)?, ..Found::default() }],
         Source::Toolbox => {
             let image = (dhow_toolbox::IMAGE.to_owned(), dhow_toolbox::digest());
             vec![Found { bytes: dhow_toolbox::wasm(), image: Some(image), ..Found::default() }]

@@ -2,13 +2,12 @@
 
 use crate::kube::{Global, Session};
 use crate::output;
-use crate::verbs::develop::site;
-use anyhow::{Context as _, bail};
-use dhow_engine::{Description, LoadError};
-use dhow_image::{IMAGE_BYTES_MAX, PushError, Reference, SpinApp, Upload};
+use crate::project::program::{check, pack_spin_app, read};
+use crate::project::site;
+use anyhow::Context as _;
+use dhow_engine::Description;
+use dhow_image::{PushError, Reference, SpinApp, Upload};
 use std::collections::BTreeSet;
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 /// Which file, under which name.
@@ -54,17 +53,6 @@ fn warning(description: &Description) -> Option<String> {
     (!missing.is_empty()).then(|| format!("no pod can run it on its own: no node provides {}", missing.join("; ")))
 }
 
-/// The content of a program's file, which need not be one that ends.
-pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let read = File::open(file).and_then(|file| file.take(IMAGE_BYTES_MAX + 1).read_to_end(&mut bytes));
-    read.with_context(|| format!("reading `{}`", file.display()))?;
-    if bytes.len() as u64 > IMAGE_BYTES_MAX {
-        bail!("`{}` exceeds the maximum program size of {} MiB", file.display(), IMAGE_BYTES_MAX >> 20);
-    }
-    Ok(bytes)
-}
-
 /// Pushes the contents of a file or directory, and prints the resulting image.
 pub(crate) async fn push(session: &Session, file: &Path, upload: Upload, name: &str) -> anyhow::Result<()> {
     let reference: Reference = name.parse().with_context(|| format!("parsing the image name `{name}`"))?;
@@ -76,18 +64,6 @@ pub(crate) async fn push(session: &Session, file: &Path, upload: Upload, name: &
         dhow_image::push(&session.client, upload, &reference).await.map_err(|err| with_hint(err, session, name))?;
     output::line(format!("pushed {name} {digest}"));
     Ok(())
-}
-
-/// Packs a Spin application and validates its programs.
-pub(crate) async fn pack_spin_app(manifest: &Path, withheld: &BTreeSet<PathBuf>) -> anyhow::Result<SpinApp> {
-    let app = SpinApp::pack(manifest, withheld).await?;
-    for warning in &app.warnings {
-        output::note(format!("warning: `{}`: {warning}", manifest.display()));
-    }
-    for (id, program) in &app.programs {
-        check(&format!("the source of the component `{id}`"), program)?;
-    }
-    Ok(app)
 }
 
 /// Pushes a Spin application and prints its digest.
@@ -108,13 +84,6 @@ fn with_hint(err: PushError, Session { namespace, .. }: &Session, name: &str) ->
             anyhow::anyhow!("{err}\nhint: if you can deploy to the namespace `{namespace}`, push `{namespace}/{name}`")
         }
         _ => err.into(),
-    }
-}
-
-pub(crate) fn check(what: &str, program: &[u8]) -> anyhow::Result<()> {
-    match dhow_engine::check(program) {
-        Err(LoadError::NotWasm { detail }) => bail!("{what} is not a Wasm program: {detail}"),
-        checked => checked.with_context(|| what.to_owned()),
     }
 }
 

@@ -10,7 +10,9 @@ mod job;
 use crate::kube::{Global, Session, escape, items};
 use crate::output;
 use crate::project::image::{Image, repository};
-use crate::verbs::develop::{inspect, site};
+use crate::project::program::runnable;
+use crate::project::site;
+use crate::verbs::develop::inspect;
 use crate::verbs::objects::rollout;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::run::extras::Extras;
@@ -188,22 +190,6 @@ impl Program {
         let image = Reference { digest: Some(digest), ..reference }.to_string();
         Ok(Self { image, is_pinned: true, entry })
     }
-}
-
-/// How a program is called. One that cannot run is refused before anything is changed.
-pub(crate) fn runnable(name: &str, bytes: &[u8]) -> anyhow::Result<Option<EntryPoint>> {
-    let description = dhow_engine::describe(bytes).with_context(|| format!("`{name}`"))?;
-    if description.entry.is_none() {
-        bail!(
-            "`{name}` cannot run: {}\nhint: `dhow inspect` shows the exports of a file or an image",
-            description.why_no_entry()
-        );
-    }
-    if !description.missing.is_empty() {
-        let missing = dhow_engine::explain_imports(&description.missing);
-        bail!("`{name}` cannot run: no node provides {}", missing.join("; "));
-    }
-    Ok(description.entry)
 }
 
 /// Creates the Deployment and the Service, or changes those that an earlier run has made.
@@ -426,23 +412,5 @@ mod tests {
         drop(listener);
         assert_eq!(is_taken(at), Some(false));
         assert_eq!(is_taken("192.0.2.1:80".parse().unwrap()), None);
-    }
-
-    #[test]
-    fn a_program_that_cannot_run_is_refused() {
-        let module = |text: &str| wat::parse_str(text).unwrap();
-        for (text, says) in [
-            ("(module (func (export \"add\")))", "built as a library"),
-            ("(component (instance) (export \"wasi:cli/run@0.9.0\" (instance 0)))", "no node can call its export"),
-            (
-                "(module (import \"env\" \"magic\" (func)) (func (export \"_start\")))",
-                "no node provides `env.magic` (from",
-            ),
-        ] {
-            let err = runnable("x.wasm", &module(text)).unwrap_err().to_string();
-            assert!(err.contains(says), "{err}");
-        }
-        let entry = runnable("x.wasm", &module("(module (memory 1) (func (export \"_start\")))")).unwrap();
-        assert_eq!(entry, Some(EntryPoint::Command));
     }
 }

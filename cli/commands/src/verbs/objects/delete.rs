@@ -1,6 +1,6 @@
 //! `dhow delete`: removes objects and waits until they are gone.
 
-use super::apply::DryRun;
+use crate::apply::DryRun;
 use crate::kube::{Discovery, Global, escape};
 use crate::output;
 use crate::selection::Selection;

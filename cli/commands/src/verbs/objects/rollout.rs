@@ -2,7 +2,7 @@
 
 mod progress;
 
-use super::apply::DryRun;
+use crate::apply::DryRun;
 use crate::kube::{Discovery, Global, Session, escape, items, name_of};
 use crate::listing::Format;
 use crate::output;

@@ -1,6 +1,6 @@
 //! `dhow scale`: sets the number of replicas.
 
-use super::apply::DryRun;
+use crate::apply::DryRun;
 use crate::kube::{Discovery, Global};
 use crate::output;
 use crate::selection::Selection;

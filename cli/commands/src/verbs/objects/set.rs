@@ -1,6 +1,6 @@
 //! `dhow set`: updates individual fields of objects.
 
-use super::apply::DryRun;
+use crate::apply::DryRun;
 use crate::kube::{Discovery, Global};
 use crate::output;
 use crate::selection::Selection;

@@ -3,7 +3,8 @@
 
 use crate::kube::Global;
 use crate::project::image::repository;
-use crate::verbs::develop::{inspect, push, run};
+use crate::project::program::runnable;
+use crate::verbs::develop::{inspect, push};
 use crate::{output, signals};
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -120,7 +121,7 @@ fn unreadable(err: anyhow::Error) -> String {
 async fn upload(global: &Global, namespace: &str, name: &str, program: Bytes) -> anyhow::Result<Tree> {
     Application::check_name(name)?;
     let file = format!("{name}.wasm");
-    run::runnable(&file, &program)?;
+    runnable(&file, &program)?;
     let description = dhow_engine::describe(&program)?;
     let upload = Upload::from(Vec::from(program));
     let session = global.session()?;

@@ -1,5 +1,6 @@
 //! `dhow up`: runs a control node and a node in this process.
 
+use crate::apply::DryRun;
 use crate::flags::node::NodeArgs;
 use crate::kube::{Global, items};
 use crate::signals::StopSignal;
@@ -132,7 +133,7 @@ async fn serve(
         output::announce(format!("ready: {}", server.url()));
     }
     if !args.apply.is_empty()
-        && let Err(err) = apply::apply(&session, &args.apply, apply::DryRun::None).await
+        && let Err(err) = apply::apply(&session, &args.apply, DryRun::None).await
     {
         output::error(&err);
     }

@@ -2,8 +2,9 @@
 
 use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, POLICIES, POLL_INTERVAL, SERVICES, Stack};
 use super::{logs, ports, volumes};
+use crate::apply::{self, DryRun};
 use crate::kube::{Discovery, Global, name_of};
-use crate::verbs::objects::apply::{self, DryRun};
+use crate::verbs::develop::local_cluster;
 use crate::{output, project, signals};
 use anyhow::{Context as _, bail};
 use dhow_cli_core::compose::status::{self, Progress, service_of};
@@ -41,7 +42,7 @@ pub(super) struct Args {
 }
 
 pub(super) async fn run(args: &Args, project: &Project, profiles: &[String], global: &Global) -> anyhow::Result<()> {
-    let stack = Stack::new(project::local::connect(global).await?, project.name.clone());
+    let stack = Stack::new(local_cluster::connect(global).await?, project.name.clone());
     let (mut plan, pinned) = super::plan(project, &args.services, profiles, global).await?;
     if !args.remove_orphans {
         keep_orphans_apart(&stack, &mut plan).await?;

@@ -1,9 +1,9 @@
 //! Carries anonymous volumes across updates, and shares volumes with a `name` between projects.
 
 use super::stack::{CLAIMS, DEPLOYMENTS, JOBS, Kind, PODS, Stack};
+use crate::apply::LAST_APPLIED;
 use crate::kube::{escape, items, name_of};
 use crate::output;
-use crate::verbs::objects::apply::LAST_APPLIED;
 use anyhow::Context as _;
 use dhow_api::meta;
 use dhow_cli_core::compose::anonymous::{DETACHED_ANNOTATION, to_detach};

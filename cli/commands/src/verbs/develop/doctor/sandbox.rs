@@ -1,8 +1,8 @@
 //! A cluster in this process and in a temporary folder, whose Pods are isolated and observed.
 
+use crate::apply::{DryRun, apply_one};
 use crate::kube::{Discovery, Global, Session};
 use crate::project::rollout::node_summary;
-use crate::verbs::objects::apply::{DryRun, apply_one};
 use crate::verbs::serve::server;
 use anyhow::Context as _;
 use dhow_api::meta;

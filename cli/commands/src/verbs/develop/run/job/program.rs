@@ -1,8 +1,7 @@
 //! Finds the program that `--image` names, and its place in the container.
 
 use crate::kube::Session;
-use crate::verbs::develop::push;
-use crate::verbs::develop::run::runnable;
+use crate::project::program;
 use anyhow::{Context as _, bail};
 use dhow_cli_core::run::job::{Directory, PROGRAM_DIRECTORY};
 use dhow_image::{Keyring, Reference, Registries, Sources, Store};
@@ -44,7 +43,7 @@ impl Program {
             return Ok(Self { path: apart(&format!("{name}.wasm")), source: Source::Image(image.to_owned()) });
         }
         let file = Path::new(image);
-        let bytes = push::read(file)?;
+        let bytes = program::read(file)?;
         check(image, &bytes)?;
         if let Some(directory) = directory
             && let Some(relative) = path_in(&directory.host, file)
@@ -94,7 +93,7 @@ impl Program {
                  with a Job's manifest and `dhow apply`"
             );
         }
-        let bytes = push::read(&image.path)?;
+        let bytes = program::read(&image.path)?;
         check(name, &bytes)?;
         self.source = Source::Bytes(bytes);
         Ok(())
@@ -111,8 +110,8 @@ impl Program {
 }
 
 fn check(name: &str, bytes: &[u8]) -> anyhow::Result<()> {
-    push::check(&format!("`{name}`"), bytes)?;
-    runnable(name, bytes).map(drop)
+    program::check(&format!("`{name}`"), bytes)?;
+    program::runnable(name, bytes).map(drop)
 }
 
 /// Returns the path of a file in a folder, if the file is sent under its own name.

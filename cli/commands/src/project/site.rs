@@ -1,6 +1,6 @@
 //! Recognizes the directory of a static site, and packs it with the built-in file server.
 
-use crate::verbs::develop::push;
+use super::program;
 use dhow_image::{PackError, Upload};
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use std::path::Path;
 /// one of the site's files.
 pub(crate) fn is_site(dir: &Path) -> bool {
     let is_program = |path: &Path| {
-        let description = push::read(path).ok().and_then(|bytes| dhow_engine::describe(&bytes).ok());
+        let description = program::read(path).ok().and_then(|bytes| dhow_engine::describe(&bytes).ok());
         description.is_some_and(|found| found.kind != "module" || (found.entry.is_some() && found.missing.is_empty()))
     };
     let paths = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
