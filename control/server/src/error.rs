@@ -9,7 +9,7 @@ use dhow_pki::PkiError;
 use dhow_quic::QuicError;
 use dhow_store::OpenError;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Why a control node did not start, or could not do what it was asked.
 #[derive(Debug, thiserror::Error)]
@@ -102,6 +102,10 @@ pub enum ServerError {
 }
 
 impl ServerError {
+    pub(crate) fn place(dir: &Path, why: String) -> Self {
+        Self::Place { dir: dir.to_owned(), why }
+    }
+
     /// Whether every restart with the same settings and data would end with this error too.
     pub fn is_permanent(&self) -> bool {
         matches!(self, ServerError::Place { .. } | ServerError::Join { is_permanent: true, .. })

@@ -1,10 +1,18 @@
 //! The handle of a running control node, for the binary and for tests.
 
+mod background;
+mod clock_wait;
 mod dropped_addresses;
+mod founding;
+mod joining;
+mod keys;
+mod member_store;
 mod membership_file;
 mod restored_updates;
 mod restored_volumes;
+mod sockets;
 mod start;
+mod wiring;
 
 use crate::config::Config;
 use crate::error::ServerError;
