@@ -11,6 +11,7 @@
 //! * `rules` denies the statements that affect the process.
 //! * `functions` bounds the built-in functions that cannot be interrupted.
 
+mod compat;
 mod container;
 mod database;
 mod drivers;
@@ -23,6 +24,7 @@ mod migrations;
 pub(crate) mod modules;
 mod names;
 mod place;
+mod placement;
 mod rules;
 mod session;
 mod task;

@@ -1,4 +1,4 @@
-//! Chooses the file of a database, and moves a database of Dhow 0.5 from its hidden place to its path. All calls block.
+//! Finds the file of a database, and carries out the decisions of `placement`. All calls block.
 //!
 //! Invariant: no new database is opened for a path that has one in a hidden place.
 
@@ -6,20 +6,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use dhow_volume::Flush;
+use dhow_host::DatabaseLocation;
 
 use super::Error;
+use super::compat::{MOVED, relocate};
 use super::container::Container;
-use super::file::{DATABASE, JOURNAL, WAL, copy_within_quota};
+use super::file::DATABASE;
 use super::names::{Access, Name};
 use super::place::{Found, Purpose};
+use super::placement::{Advice, Content, Earlier, Step, Target};
 use super::wal::{self, Records, Slot};
-use crate::stores::databases::DatabaseFile;
-
-/// The suffix of an empty file in a hidden place, which tells containers without the new mount that its database has left.
-const MOVED: &str = ".moved";
-/// The suffix of a database while it is copied from another volume.
-const ARRIVING: &str = ".arriving";
+use crate::stores::databases::{DatabaseFile, HiddenPlace};
 
 pub(super) enum Located {
     Ready(Found),
@@ -41,110 +38,151 @@ impl Container {
 
     fn locate_path(&self, name: &str, access: Access) -> Result<Located, Error> {
         let path = Path::new(name);
-        let stores = &self.stores;
         let found = self.files.locate_database(name, access != Access::Read)?;
-        let plain = |makes| found.as_ref().map_or(Ok(None), |found| stores.database_at(found, name, makes));
-        let has_file = || plain(false)?.map_or(Ok(false), |file| file.has_content(DATABASE));
-        let claim = found.as_ref().and_then(|found| found.claim.as_ref());
-        let is_in_volume = found.as_ref().is_some_and(|found| found.is_in_volume);
-        let is_writable = found.as_ref().is_some_and(|found| !found.host.read_only);
-        let is_persistent = found.as_ref().is_some_and(|found| found.is_persistent || found.claim.is_some());
-        if is_writable && access != Access::Read && found.as_ref().is_some_and(|found| found.is_single_file) {
+        let target = self.target(path, found.as_ref());
+        if target.would_lose_journal(access) {
             let why = "it is mounted as a single file, so a crash would lose its journal: mount its directory";
             return Err(Error::Io(why.to_owned()));
         }
-        let is_for_older = match claim {
-            Some(volume) => !volume.allows_new_formats(),
-            None => is_persistent && !self.account.allows_new_formats(),
-        };
-        let explain = |file: &DatabaseFile| {
-            let advice = match (is_in_volume && is_writable && is_persistent, is_for_older) {
-                (true, true) => "it moves when all agents that can get the volume are updated and finalized",
-                (true, false) => "it moves when it is next opened while no Pod uses it",
-                (false, _) => "mount a writable claim at its directory to move it there",
-            };
-            let place = if file.path.starts_with('/') {
-                format!("is `{}`", file.path)
-            } else {
-                "ends with the container".into()
-            };
-            self.warn(format!("the database `{name}` {place}, and there is no file at its path: {advice}"));
-        };
+        let search = Search { container: self, name, access, found, target };
+        let places = self.stores.hidden_places(path)?;
+        if let Some(located) = search.open_earlier(&places)? {
+            return Ok(located);
+        }
+        match places.first() {
+            Some(place) if target.hides_new_database(access) && !search.has_file()? => {
+                open(self.stores.hidden_database(place, true)?.inspect(|file| search.explain(file)), access)
+            }
+            _ => search.open_at_path(),
+        }
+    }
 
-        let places = stores.hidden_places(path)?;
+    fn target(&self, path: &Path, found: Option<&DatabaseLocation>) -> Target {
+        let claim = found.and_then(|found| found.claim.as_ref());
+        let is_persistent = claim.is_some() || found.is_some_and(|found| found.is_persistent);
+        Target {
+            is_in_volume: found.is_some_and(|found| found.is_in_volume),
+            is_writable: found.is_some_and(|found| !found.host.read_only),
+            is_persistent,
+            is_single_file: found.is_some_and(|found| found.is_single_file),
+            is_for_older: match claim {
+                Some(volume) => !volume.allows_new_formats(),
+                None => is_persistent && !self.account.allows_new_formats(),
+            },
+            is_temporary: path.starts_with("/tmp"),
+            has_default_volume: self.stores.has_default_volume(),
+        }
+    }
+}
+
+/// The search for the database of one path.
+struct Search<'a> {
+    container: &'a Container,
+    name: &'a str,
+    access: Access,
+    found: Option<DatabaseLocation>,
+    target: Target,
+}
+
+impl Search<'_> {
+    /// Opens the database in a hidden place. Returns `None` if there is none, or if it has just moved to its path.
+    fn open_earlier(&self, places: &[HiddenPlace<'_>]) -> Result<Option<Located>, Error> {
         for (order, place) in places.iter().enumerate() {
-            let Some(earlier) = stores.hidden_database(place, false)? else { continue };
+            let is_innermost = order == 0;
+            let Some(earlier) = self.container.stores.hidden_database(place, false)? else { continue };
             let shared = Slot::of(&earlier)?;
             let mut slot = shared.lock();
             if let Some(records) = slot.recover(&earlier, true)? {
-                return Ok(Located::Unverified(earlier, records));
+                return Ok(Some(Located::Unverified(earlier, records)));
             }
-            let Some(stat) = earlier.stat(DATABASE)? else {
-                if order == 0 && earlier.stat(MOVED)?.is_some() && !has_file()? {
+            let content = match earlier.stat(DATABASE)? {
+                Some(stat) if stat.st_size == 0 => Content::Empty,
+                Some(_) => Content::Data,
+                None if is_innermost && earlier.stat(MOVED)?.is_some() => Content::MovedMarker,
+                None => continue,
+            };
+            let path_has_file = self.has_file()?;
+            let may_leave = !earlier.dir.read_only && earlier.dir.volume.allows_new_formats() && !slot.is_in_use();
+            let both = || format!("it has both a file and the earlier database `{}`: remove one", earlier.path);
+            match self.target.plan(Earlier { content, is_innermost, may_leave, path_has_file }) {
+                Step::Skip => continue,
+                Step::WarnOfBoth => {
+                    self.container.warn(format!("`{}`: {}", self.name, both()));
+                    continue;
+                }
+                Step::RefuseBoth => return Err(Error::Io(both())),
+                Step::RefuseMoved => {
                     return Err(Error::Io(format!(
                         "the database has moved to a volume that another Pod mounts at its directory: add that mount, or \
                          remove `{}{MOVED}` to start an empty database",
                         earlier.path
                     )));
                 }
-                continue;
-            };
-            if has_file()? {
-                let both = format!("it has both a file and the earlier database `{}`: remove one", earlier.path);
-                match (stat.st_size, order, is_in_volume) {
-                    (0, ..) => continue,
-                    (_, 0, true) => return Err(Error::Io(both)),
-                    (_, 0, false) => {}
-                    _ => {
-                        self.warn(format!("`{name}`: {both}"));
-                        continue;
-                    }
-                }
-            }
-            let may_leave = !earlier.dir.read_only && earlier.dir.volume.allows_new_formats() && !slot.is_in_use();
-            if may_leave && is_in_volume && is_writable && !is_for_older && (order == 0 || is_persistent) {
-                slot.settle()?;
-                match plain(true).and_then(|target| target.map_or(Ok(false), |to| relocate(&earlier, &to, order == 0)))
-                {
-                    Ok(true) => {
+                Step::Move => {
+                    slot.settle()?;
+                    if self.move_to_path(&earlier, is_innermost)? {
                         let _has_other_files = place.remove();
-                        break;
+                        return Ok(None);
                     }
-                    Err(error) if earlier.stat(DATABASE)?.is_none() || has_file()? => return Err(error.into()),
-                    Err(error) => self.warn(format!("moving the database `{name}` to its path failed: {error}")),
-                    Ok(false) => {}
                 }
+                Step::Stay => {}
             }
-            explain(&earlier);
+            self.explain(&earlier);
             let log = slot.open(&shared, &earlier)?;
-            return ready(earlier, log, access);
+            return ready(earlier, log, self.access).map(Some);
         }
+        Ok(None)
+    }
 
-        // Manifests of 0.5 rely on the volume `default` to keep a database that is in no volume.
-        let is_temporary = path.starts_with("/tmp");
-        let is_hidden = match is_in_volume {
-            true => is_for_older,
-            false => !is_writable || (stores.has_default_volume() && !is_temporary),
-        };
-        match places.first() {
-            Some(place) if is_hidden && access == Access::Connect && !has_file()? => {
-                open(stores.hidden_database(place, true)?.inspect(explain), access)
+    /// Returns whether the database has moved. A failure that has left it only in its hidden place is just a warning.
+    fn move_to_path(&self, earlier: &DatabaseFile, is_in_same_mount: bool) -> io::Result<bool> {
+        let moved =
+            self.at_path(true).and_then(|to| to.map_or(Ok(false), |to| relocate(earlier, &to, is_in_same_mount)));
+        match moved {
+            Err(error) if earlier.stat(DATABASE)?.is_none() || self.has_file()? => Err(error),
+            Err(error) => {
+                self.container.warn(format!("moving the database `{}` to its path failed: {error}", self.name));
+                Ok(false)
             }
-            _ => {
-                let file = plain(access == Access::Connect)?;
-                if file.is_some() && is_in_volume && is_writable && access != Access::Read {
-                    self.account.note_saved(path);
-                }
-                // A database that comes with the image may only be read, and is reported at its first write.
-                let is_new = access == Access::Connect && file.is_some() && !has_file()?;
-                if is_new && is_writable && !is_in_volume && !is_temporary {
-                    self.account.note_unsaved(path);
-                    let advice = "mount a claim at its directory";
-                    self.warn(format!("the database `{name}` is in no volume and ends with the container: {advice}"));
-                }
-                open(file, access)
-            }
+            Ok(has_moved) => Ok(has_moved),
         }
+    }
+
+    fn open_at_path(&self) -> Result<Located, Error> {
+        let Self { container, name, access, target, .. } = *self;
+        let file = self.at_path(access == Access::Connect)?;
+        if file.is_some() && target.saves(access) {
+            container.account.note_saved(Path::new(name));
+        }
+        // A database that comes with the image may only be read, and is reported at its first write.
+        let is_new = access == Access::Connect && file.is_some() && !self.has_file()?;
+        if is_new && target.loses_data() {
+            container.account.note_unsaved(Path::new(name));
+            let advice = "mount a claim at its directory";
+            container.warn(format!("the database `{name}` is in no volume and ends with the container: {advice}"));
+        }
+        open(file, access)
+    }
+
+    fn at_path(&self, makes: bool) -> io::Result<Option<DatabaseFile>> {
+        self.found.as_ref().map_or(Ok(None), |found| self.container.stores.database_at(found, self.name, makes))
+    }
+
+    fn has_file(&self) -> io::Result<bool> {
+        self.at_path(false)?.map_or(Ok(false), |file| file.has_content(DATABASE))
+    }
+
+    /// Warns that the database is in a hidden place.
+    fn explain(&self, file: &DatabaseFile) {
+        let advice = match self.target.advice() {
+            Advice::UpdateAgents => "it moves when all agents that can get the volume are updated and finalized",
+            Advice::Reopen => "it moves when it is next opened while no Pod uses it",
+            Advice::MountClaim => "mount a writable claim at its directory to move it there",
+        };
+        let place =
+            if file.path.starts_with('/') { format!("is `{}`", file.path) } else { "ends with the container".into() };
+        let name = self.name;
+        self.container.warn(format!("the database `{name}` {place}, and there is no file at its path: {advice}"));
     }
 }
 
@@ -166,39 +204,4 @@ fn ready(file: DatabaseFile, log: Arc<wal::Log>, access: Access) -> Result<Locat
         return Err(Error::NoSuchDatabase);
     }
     Ok(Located::Ready(found))
-}
-
-/// Moves a database that has no log. After a power cut it is whole in at least one place. Returns `false` if it is in use.
-fn relocate(from: &DatabaseFile, to: &DatabaseFile, is_in_same_mount: bool) -> io::Result<bool> {
-    let Some(database) = wal::exclude(from)? else { return Ok(false) };
-    if dhow_host::sqlite_locks::is_open_in_program(&database.0)? {
-        return Ok(false);
-    }
-    for file in [from, to] {
-        if wal::has_journal(file)? || file.has_content(WAL)? {
-            return Ok(false);
-        }
-    }
-    from.remove(JOURNAL)?;
-    if !is_in_same_mount {
-        from.create(MOVED, wal::overdraft(&from.dir))?;
-        from.dir.sync()?;
-    }
-    let volume = &to.dir.volume;
-    if is_in_same_mount || (to.dir.is_in_claim() && Arc::ptr_eq(&from.dir.volume, volume)) {
-        from.rename(DATABASE, to, DATABASE)?;
-        to.dir.sync()?;
-    } else {
-        let copy = || {
-            let copy = to.create(ARRIVING, 0)?;
-            copy_within_quota((from, &database.0), (to, &copy))?;
-            volume.sync_local(&copy, Flush::All)
-        };
-        copy().inspect_err(|_| _ = to.remove(ARRIVING))?;
-        to.rename(ARRIVING, to, DATABASE)?;
-        to.dir.sync()?;
-        tokio::runtime::Handle::current().block_on(volume.confirmed(volume.request_sync()))?;
-        from.remove(DATABASE)?;
-    }
-    from.dir.sync().map(|()| true)
 }
