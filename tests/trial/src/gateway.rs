@@ -1,4 +1,4 @@
-//! The shops' gateways: the template `gateway`, changed as "Collect readings with gateways" says, and their certificates.
+//! The shops' forwarders: the template `gateway`, changed as "Forward sensor readings" says, and their certificates.
 
 use anyhow::{Context as _, ensure};
 use dhow_testing::output;

@@ -8,5 +8,5 @@ metadata:
 data:
   # host.dhow.internal is the node's own loopback address.
   SPIN_VARIABLE_BROKER: mqtt://host.dhow.internal:1883
-  # Without a path. The gateway posts to /readings.
+  # Without a path. The forwarder posts to /readings.
   SPIN_VARIABLE_RECEIVER: http://host.dhow.internal:8000

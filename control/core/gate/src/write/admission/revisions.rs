@@ -23,7 +23,8 @@ pub(crate) fn check_deletion(ctx: &Context<'_>, kind: &Kind, object: &Tree) -> R
     let name = owner.name;
     let why = match meta::annotation(object, COPY_OF) {
         Some(original) => format!(
-            "DaemonSet `{name}` keeps this copy for as long as one of its revisions needs it: change `{original}` instead"
+            "DaemonSet `{name}` keeps this pinned object for as long as one of its revisions needs it: \
+             change `{original}` instead"
         ),
         None => format!("DaemonSet `{name}` keeps its revisions here: it goes with the DaemonSet, or with its waves"),
     };
