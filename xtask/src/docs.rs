@@ -1,4 +1,6 @@
-//! Writes the command-line reference, which the built binary generates from its help.
+//! Writes the upgrade notes, and the command-line reference, which the built binary generates from its help.
+
+mod changes;
 
 use crate::cargo;
 use anyhow::{Context as _, bail};
@@ -8,19 +10,33 @@ use std::process::Command;
 
 const REFERENCE: &str = "docs/reference/cli.md";
 
-/// Writes the reference, or with `check` compares it with the committed one.
-pub fn reference(check: bool) -> anyhow::Result<String> {
+/// Writes all generated files, or with `check` compares them with the committed ones.
+pub fn all(check: bool) -> anyhow::Result<String> {
+    let changes = changes(check)?;
     let fresh = output(Command::new(cargo::build("dev")?).args(["reference", "markdown"]))?;
-    let path = cargo::root()?.join(REFERENCE);
-    if check {
-        if fs::read(&path).with_context(|| format!("reading `{REFERENCE}`"))? != fresh {
-            bail!("{REFERENCE} is out of date: run `cargo xtask docs`");
-        }
-        return Ok(format!("{REFERENCE} is up to date"));
+    Ok(format!("{changes}\n{}", update(REFERENCE, &fresh, check)?))
+}
+
+/// Writes or compares only the files that follow from the table of changes, which needs no binary.
+pub fn changes(check: bool) -> anyhow::Result<String> {
+    let mut results = Vec::new();
+    for (file, fresh) in changes::generate(cargo::root()?)? {
+        results.push(update(file, fresh.as_bytes(), check)?);
     }
-    fs::create_dir_all(path.parent().context("the reference has a parent directory")?).context("creating `docs`")?;
-    fs::write(&path, fresh).with_context(|| format!("writing `{REFERENCE}`"))?;
-    Ok(format!("{REFERENCE} written"))
+    Ok(results.join("\n"))
+}
+
+/// Leaves a current file alone, because a rewritten source would be compiled again.
+fn update(file: &str, fresh: &[u8], check: bool) -> anyhow::Result<String> {
+    let path = cargo::root()?.join(file);
+    if fs::read(&path).is_ok_and(|committed| committed == fresh) {
+        return Ok(format!("{file} is up to date"));
+    }
+    if check {
+        bail!("{file} is out of date: run `cargo xtask docs`");
+    }
+    fs::write(&path, fresh).with_context(|| format!("writing `{file}`"))?;
+    Ok(format!("{file} written"))
 }
 
 /// Writes a manual page for each verb.

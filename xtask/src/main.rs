@@ -29,9 +29,9 @@ enum Task {
         #[arg(long)]
         record: bool,
     },
-    /// Writes the command-line reference (`docs/reference/cli.md`).
+    /// Writes the command-line reference (`docs/reference/cli.md`), and the notes and checks of `docs/changes.yaml`.
     Docs {
-        /// Writes nothing; fails if the committed reference differs.
+        /// Writes nothing; fails if a committed file differs.
         #[arg(long)]
         check: bool,
     },
@@ -71,7 +71,7 @@ fn main() -> ExitCode {
         Task::Schema { check: false } => xtask::schema::write(),
         Task::Samples { record: false } => xtask::samples::check(),
         Task::Samples { record: true } => xtask::samples::record(),
-        Task::Docs { check } => xtask::docs::reference(check),
+        Task::Docs { check } => xtask::docs::all(check),
         Task::Man { dir } => xtask::docs::manual(&dir),
         Task::Dist(options) => xtask::dist::run(&options, say),
         Task::ReleaseCheck(options) => xtask::release_check::run(&options, say),

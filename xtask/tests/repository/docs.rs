@@ -1,4 +1,4 @@
-//! Checks the links of all Markdown files, the pages that other files name, and the index of the manual.
+//! Checks the links of all Markdown files, the pages that other files name, the index of the manual, and the upgrade notes.
 #![allow(clippy::unwrap_used, reason = "the helpers belong to the tests")]
 
 use std::fs;
@@ -39,6 +39,11 @@ fn the_index_lists_every_page() {
     let pages = text_files(&docs).map(|(file, _)| file).filter(|file| is_markdown(file));
     let missing: Vec<PathBuf> = pages.filter(|page| !listed.contains(page)).collect();
     assert!(missing.is_empty(), "docs/README.md does not list {missing:#?}");
+}
+
+#[test]
+fn the_upgrade_notes_and_checks_follow_the_table_of_changes() {
+    xtask::docs::changes(true).unwrap();
 }
 
 fn root() -> &'static Path {

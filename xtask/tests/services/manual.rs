@@ -26,9 +26,7 @@ impl Manual {
                 } else if let Some(indent) = line.strip_suffix("```sh") {
                     let body = lines.by_ref().take_while(|line| line.trim() != "```");
                     let text = body.flat_map(|line| [line.trim_start_matches(indent), "\n"]).collect();
-                    // The other sections of that page are about earlier versions.
-                    let is_used = Cell::new(page == "upgrade" && heading != "Replace the binary");
-                    blocks.push(Block { heading: heading.to_owned(), text, is_used });
+                    blocks.push(Block { heading: heading.to_owned(), text, is_used: Cell::new(false) });
                 }
             }
         }

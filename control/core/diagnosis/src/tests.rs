@@ -67,10 +67,11 @@ fn an_older_cluster_names_the_objects_that_an_upgrade_affects() {
     // Each version is also affected by the changes that the later ones are.
     let mut affected = Vec::new();
     for (version, further) in [
-        ("0.6.0", ""),
+        ("0.7.0", ""),
+        ("0.6.0", "DaemonSet/tag Deployment/function Deployment/retained Deployment/steps"),
         (
             "0.5.0",
-            "AgentUpdate/agents DaemonSet/configured DaemonSet/waves Deployment/mqtt \
+            "AgentUpdate/agents DaemonSet/configured DaemonSet/digest DaemonSet/waves Deployment/mqtt \
              Deployment/sqlite HorizontalPodAutoscaler/requests PersistentVolumeClaim/replicated",
         ),
         ("0.4.0", ""),

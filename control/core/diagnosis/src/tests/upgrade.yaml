@@ -1,4 +1,4 @@
-# For each change of `rules/upgrade.rs`, an object that it affects and a similar one that it does not.
+# For each check of `docs/changes.yaml`, an object that it affects and a similar one that it does not.
 Deployment:
   - metadata: {name: reused}
     spec: {template: {metadata: &reuse {annotations: {dhow.dev/http-reuse: "100"}}, spec: {containers: [{readinessProbe: {httpGet: {}}}]}}}
@@ -7,11 +7,21 @@ Deployment:
   - {metadata: {name: sqlite}, spec: {template: {spec: {volumes: [{name: default}]}}}}
   - {metadata: {name: mqtt}, spec: {template: {spec: {containers: [{env: [{name: BROKER, value: "mqtts://a"}]}]}}}}
   - {metadata: {name: plain}, spec: {template: {spec: {volumes: [{name: data}], containers: [{env: [{value: "https://mqtt"}]}]}}}}
+  - {metadata: {name: function}, spec: {template: {spec: {initContainers: [{command: ["/app.wasm#migrate"]}]}}}}
+  - {metadata: {name: main}, spec: {template: {spec: {containers: [{command: ["/app.wasm#run"]}, {command: [/app.wasm, "a.wasm#b"]}]}}}}
+  - {metadata: {name: retained}, spec: {template: {spec: {containers: [{env: [{name: SPIN_COMPONENTS_TO_RETAIN, value: api}]}]}}}}
+  - {metadata: {name: whole}, spec: {template: {spec: {containers: [{env: [{name: SPIN_COMPONENTS_TO_RETAIN}]}]}}}}
+  - metadata: {name: steps, annotations: {dhow.dev/rollout-steps: "10% 1m"}}
 DaemonSet:
   - metadata: {name: waves, annotations: &waves {dhow.dev/waves: "true"}}
   - metadata: {name: configured, annotations: *waves}
     spec: &configured {template: {spec: {containers: [{envFrom: [{secretRef: {name: a}}]}]}}}
   - spec: *configured
+  - metadata: {name: tag, annotations: *waves}
+    spec: &tag {template: {spec: {containers: [{image: "till:1", imagePullPolicy: Always}]}}}
+  - {metadata: {name: tag-without-waves}, spec: *tag}
+  - metadata: {name: digest, annotations: *waves}
+    spec: {template: {spec: {containers: [{image: "till@sha256:ab", imagePullPolicy: Always}, {image: "till:1"}]}}}
 Node:
   - metadata: {name: small, annotations: {dhow.dev/volume-features: "prefetch,external-stores"}}
   - metadata: {name: full, annotations: {dhow.dev/volume-features: "prefetch,replication"}}
