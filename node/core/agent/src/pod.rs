@@ -10,29 +10,26 @@
 use std::borrow::Cow;
 use std::sync::Arc;
 
-use dhow_runtime_contract::{Exit, ExitReason};
 use dhow_types::{IpPair, Time, Uid};
 
 use crate::agent::{Config, Totals};
 use crate::backoff::Backoff;
-use crate::container::{
-    ContainerRole, ContainerRun, ContainerStep, Halt, Terminated, WaitingReason, added, adopt, container_id,
-    short_duration,
-};
+use crate::container::{ContainerRole, ContainerRun, ContainerStep, Halt, adopt};
 use crate::k8s::{Pod, PodSpec};
-use crate::message::{
-    ContainerRef, EventKind, HookKind, In, Keep, Out, PodEvent, PodRef, ProbeKind, ProbeOutcome, StartFault, Written,
-};
-use crate::probe::{ProbeFinding, ProbeRun};
+use crate::message::{ContainerRef, EventKind, In, Keep, Out, PodEvent, PodRef};
 use crate::status::{Conditions, StatusReport};
 
 pub(crate) mod admission;
+mod attempts;
+mod changes;
 pub(crate) mod clients;
+mod ending;
 mod halt;
 pub(crate) mod health;
 mod ignored;
 mod images;
 mod outcomes;
+mod probes;
 mod quick_code;
 pub(crate) mod resize;
 mod restart_all;
@@ -50,15 +47,14 @@ use timetable::Timetable;
 const CREATING_WRITE_MS: u64 = 1_500;
 /// How long "running but not ready" may stay unwritten, for the same reason.
 const RUNNING_WRITE_MS: u64 = 300;
-/// How long a pod that was ready before this agent was started may be called so: most run again before, and need no
-/// status that says that they don't.
+/// Time for which a Pod keeps its readiness after a restart of the agent. Most run again sooner, which saves a write.
 const REGAIN_MS: u64 = 1_000;
 /// How long the stored conditions may differ from the pod's before they are written again: they come by a watch, which
 /// may lag behind this agent's own writes.
 const AMEND_MS: u64 = 1_000;
 /// How long a pod's containers may take to end when its object is gone: nobody waits for them.
 const GONE_GRACE_MS: u64 = 1_000;
-/// How a container ends that was told to, unless it had to be killed.
+/// The exit code of a container that stops within its grace period.
 pub(crate) const CODE_TOLD_TO_END: i32 = 143;
 /// The grace period of a pod that states none.
 const GRACE_DEFAULT_S: i64 = 30;
@@ -66,7 +62,7 @@ const GRACE_DEFAULT_S: i64 = 30;
 /// The reason of an evicted Pod.
 const EVICTED: &str = "Evicted";
 
-/// Where a pod's address and volumes are.
+/// The state of a Pod's address and volumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sandbox {
     Absent { until: Option<Time> },
@@ -76,11 +72,11 @@ enum Sandbox {
     Removed(Keep),
 }
 
-/// Where the removal of the pod's object is.
+/// The state of the deletion of the Pod's object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Deletion {
     Open { until: Option<Time> },
-    PendingResize,
+    Requested,
     Done,
 }
 
@@ -350,7 +346,7 @@ impl PodRun {
         }
     }
 
-    /// Looks at everything and wishes what is due at `now`.
+    /// Emits all actions that are due at `now`.
     ///
     /// `others` are the node's other pods.
     pub(crate) fn advance(&mut self, now: Time, config: &Config, others: &Totals, out: &mut Vec<Out>) {
@@ -416,8 +412,6 @@ impl PodRun {
         self.report.touch(now);
     }
 
-    // ---- running a pod ----
-
     fn run(&mut self, now: Time, out: &mut Vec<Out>) {
         match self.sandbox {
             Sandbox::Absent { until } => {
@@ -442,8 +436,8 @@ impl PodRun {
         let pod = self.pod.clone();
         let mut may_start = true;
         for at in 0..self.containers.len() {
-            // An init container waits for those before it, a main one for all of them. What ended well stays. Who was
-            // added to look into the pod waits for nobody: it may be stuck.
+            // An init container waits for those before it, and a main one for all of them. An ephemeral container
+            // waits for none, because it is often added to debug a Pod that is stuck.
             let container = &self.containers[at];
             if may_start || container.exists() || container.part == ContainerRole::Ephemeral {
                 self.drive(at, now, out);
@@ -475,192 +469,6 @@ impl PodRun {
         }
     }
 
-    fn ask_probes(&mut self, at: usize, which: impl Fn(ProbeKind) -> bool, now: Time, out: &mut Vec<Out>) {
-        let starting = self.containers[at].verdict(ProbeKind::Startup) == Some(false);
-        for i in 0..self.containers[at].probes.len() {
-            let probe = &self.containers[at].probes[i];
-            let held = (probe.kind == ProbeKind::Startup) != starting || !which(probe.kind);
-            let Some(due) = probe.due() else { continue };
-            if held || !self.due(Some(due), now) {
-                continue;
-            }
-            let reference = self.container_ref(at);
-            let attempt = self.containers[at].attempt;
-            let pod = self.pod.clone();
-            let probe = &mut self.containers[at].probes[i];
-            probe.ask(now);
-            out.push(Out::Probe {
-                at: reference,
-                attempt: attempt.unwrap_or(0),
-                kind: probe.kind,
-                timeout_ms: probe.timeout_ms(),
-                probe: probe.probe.clone(),
-                pod,
-            });
-        }
-    }
-
-    // ---- ending a pod ----
-
-    fn wind_down(&mut self, ending: Ending, now: Time, out: &mut Vec<Out>) {
-        let grace_ms = self.grace_ms(ending);
-        self.halt_all(grace_ms, now, out);
-        self.containers.iter_mut().for_each(ContainerRun::give_up);
-        if ending == Ending::Over && self.inits().next().is_none_or(|_| self.initialized) {
-            let mains = self.containers.iter_mut().filter(|container| container.part == ContainerRole::Main);
-            if mains.map(|container| container.never_ran(now)).fold(false, |news, new| news | new) {
-                self.report.touch(now);
-            }
-        }
-        // Who works on to its end may still say that it wants no more of it.
-        for at in 0..self.containers.len() {
-            if self.containers[at].running() {
-                self.ask_probes(at, |kind| kind == ProbeKind::Readiness, now, out);
-            }
-        }
-        if self.busy() || self.sandbox == Sandbox::SettingUp {
-            return;
-        }
-        match ending {
-            Ending::Over if self.was_evicted() => self.tear_down(Keep::Nothing, out),
-            Ending::Over => {
-                if self.sandbox == Sandbox::Ready {
-                    self.tear_down(Keep::Logs, out);
-                }
-            }
-            Ending::Gone => self.tear_down(Keep::Nothing, out),
-            // The last status goes first: who waits for the exit code must be able to see it.
-            Ending::Deleted if self.waiting() => self.report.expedite(now),
-            Ending::Deleted if self.sandbox == Sandbox::Removed(Keep::Nothing) => self.delete(now, out),
-            Ending::Deleted => self.tear_down(Keep::Nothing, out),
-        }
-    }
-
-    fn was_evicted(&self) -> bool {
-        let stored = || self.pod.status.as_ref().filter(|_| self.archived)?.reason.as_deref();
-        self.failure.as_ref().map(|failure| failure.reason).or_else(stored) == Some(EVICTED)
-    }
-
-    fn grace_ms(&self, ending: Ending) -> u64 {
-        self.own_grace_ms(ending).min(self.shutdown_grace_ms.unwrap_or(u64::MAX))
-    }
-
-    fn own_grace_ms(&self, ending: Ending) -> u64 {
-        let seconds = match ending {
-            Ending::Gone => return GONE_GRACE_MS,
-            Ending::Deleted => self.pod.metadata.deletion_grace_period_seconds,
-            Ending::Over => match self.failure.as_ref().and_then(|failure| failure.grace_ms) {
-                Some(grace_ms) => return grace_ms,
-                None => None,
-            },
-        };
-        let seconds = seconds.or_else(|| self.spec()?.termination_grace_period_seconds).unwrap_or(GRACE_DEFAULT_S);
-        u64::try_from(seconds).unwrap_or(0).saturating_mul(1000)
-    }
-
-    fn tear_down(&mut self, keep: Keep, out: &mut Vec<Out>) {
-        let wanted = match self.sandbox {
-            Sandbox::Absent { .. } | Sandbox::Ready => true,
-            Sandbox::Removed(kept) => kept != keep,
-            Sandbox::SettingUp | Sandbox::Removing(_) => false,
-        };
-        if wanted {
-            self.sandbox = Sandbox::Removing(keep);
-            out.push(Out::TearDown { pod: self.reference(), keep });
-        }
-    }
-
-    fn delete(&mut self, now: Time, out: &mut Vec<Out>) {
-        if let Deletion::Open { until } = self.deletion
-            && self.due(until, now)
-        {
-            self.deletion = Deletion::PendingResize;
-            out.push(Out::DeletePod(self.reference()));
-        }
-    }
-
-    fn deleted(&mut self, now: Time, outcome: Written) {
-        self.deletion = match outcome {
-            // The watch tells when it is really gone: finalizers may keep it.
-            Written::Ok => Deletion::Done,
-            Written::Gone => {
-                self.gone = true;
-                Deletion::Done
-            }
-            Written::Retry => Deletion::Open { until: Some(now + self.delete_backoff.fail(now)) },
-        };
-    }
-
-    // ---- what happened ----
-
-    fn pod_changed(&mut self, now: Time, pod: Arc<Pod>, out: &mut Vec<Out>) {
-        let generation = self.pod.metadata.generation;
-        // A control node annotates the Pods of a volume that it has restored.
-        if pod.metadata.annotations != self.pod.metadata.annotations {
-            self.volume_backoff.reset();
-            if let Sandbox::Absent { until } = &mut self.sandbox {
-                *until = None;
-            }
-        }
-        self.take(now, pod);
-        // Controllers and the scheduler rely on a final phase, so this node's next status must not take it back.
-        self.archived |= self.ending().is_none() && has_final_phase(&self.pod);
-        if self.archived {
-            return;
-        }
-        if self.pod.metadata.generation != generation && !self.deleting() {
-            // The status says which form of the pod the node goes by.
-            self.report.touch_later(now + RUNNING_WRITE_MS);
-        }
-        if self.spec().is_some_and(|s| s.readiness_gates.as_ref().is_some_and(|g| !g.is_empty())) {
-            self.report.touch(now);
-        }
-        self.compare(now);
-        let added = added(&self.pod, &self.containers);
-        if !added.is_empty() {
-            self.containers.extend(added);
-            self.report.touch_later(now + RUNNING_WRITE_MS);
-        }
-        for at in 0..self.containers.len() {
-            self.renew_if_changed(at, now, out);
-        }
-    }
-
-    /// Who cannot hear this node says that its pods are not ready; that is to be taken back. Two that never agree cost
-    /// a write each ten seconds.
-    fn compare(&mut self, now: Time) {
-        let stored = self.pod.status.as_ref();
-        let overruled = self.report.told() && !self.deleting() && self.conditions.differ(stored);
-        if overruled && !self.overruled {
-            let wait_ms = self.amend_backoff.wait_after_end(now).max(AMEND_MS);
-            self.report.touch_later(now + wait_ms);
-        }
-        self.overruled = overruled;
-    }
-
-    /// A running container whose image was changed is restarted. One that waits for its next attempt makes it at once: what
-    /// went wrong was the other image's.
-    fn renew_if_changed(&mut self, at: usize, now: Time, out: &mut Vec<Out>) {
-        let container = &mut self.containers[at];
-        let image = container.spec(&self.pod).and_then(|spec| spec.image.as_deref());
-        if image == Some(container.image.as_str()) {
-            return;
-        }
-        match &mut container.step {
-            ContainerStep::Idle { until: until @ Some(_) } => {
-                *until = None;
-                container.crash.reset();
-                container.pull.reset();
-            }
-            ContainerStep::Running { halt: Halt::No, .. } if !container.renewed => {
-                container.renewed = true;
-                let message = format!("Container {} definition changed, will be restarted", container.name);
-                self.restart(at, self.grace_ms(Ending::Over), &message, now, out);
-            }
-            _ => {}
-        }
-    }
-
     fn sandbox_failed(&mut self, now: Time, message: &str, out: &mut Vec<Out>) {
         if self.sandbox == Sandbox::SettingUp {
             self.sandbox = Sandbox::Absent { until: Some(now + self.volume_backoff.fail(now)) };
@@ -668,221 +476,6 @@ impl PodRun {
             self.report.touch_later(now + RUNNING_WRITE_MS);
         }
     }
-
-    fn started(&mut self, now: Time, at: &ContainerRef, attempt: u32, out: &mut Vec<Out>) {
-        let Some(at) = self.find_starting(at, attempt) else { return };
-        let halt = self.containers[at].halt_mut().map_or(Halt::No, |halt| *halt);
-        self.began(at, attempt, now, out);
-        if halt != Halt::No {
-            // It came to run on its way to its end.
-            self.containers[at].step = ContainerStep::Running { since: now, halt };
-        } else if self.request_hook(at, HookKind::PostStart, None, out) {
-            self.containers[at].step = ContainerStep::PostStart { since: now, halt };
-            self.containers[at].waiting.message.clear();
-            self.report.touch_later(now + CREATING_WRITE_MS);
-        } else {
-            self.running(at, now, now, out);
-        }
-    }
-
-    /// A container runs, since `since`.
-    fn running(&mut self, at: usize, since: Time, now: Time, out: &mut Vec<Out>) {
-        let pod = self.pod.clone();
-        let container = &mut self.containers[at];
-        container.step = ContainerStep::Running { since, halt: Halt::No };
-        container.probes = container.spec(&pod).map(|spec| ProbeRun::of(spec, now)).unwrap_or_default();
-        if self.all_ready() {
-            self.report.touch(now);
-        } else {
-            self.report.touch_later(now + RUNNING_WRITE_MS);
-        }
-        // It may have been changed while its hook ran.
-        self.renew_if_changed(at, now, out);
-    }
-
-    /// Notes that an attempt exists.
-    fn began(&mut self, at: usize, attempt: u32, now: Time, out: &mut Vec<Out>) {
-        let name = self.containers[at].name.clone();
-        self.event(now, Some(at), EventKind::Normal, "Created", format!("Created container: {name}"), out);
-        self.event(now, Some(at), EventKind::Normal, "Started", format!("Started container {name}"), out);
-        let container = &mut self.containers[at];
-        container.attempt = Some(attempt);
-        container.renewed = false;
-        // The first start is no restart: the first crash is followed by a start at once.
-        if container.last.is_some() {
-            container.crash.attempt(now);
-        }
-    }
-
-    fn start_failed(&mut self, now: Time, at: &ContainerRef, attempt: u32, fault: StartFault, out: &mut Vec<Out>) {
-        let Some(at) = self.find_starting(at, attempt) else { return };
-        self.finish_resize(at, now, out);
-        let container = &mut self.containers[at];
-        if container.halt_mut().is_some_and(|halt| *halt != Halt::No) {
-            // It was given up, and not started again: only a pod that ends or begins anew gives up a start.
-            container.step = ContainerStep::Idle { until: None };
-            // The pod may have waited for nothing else to have ended.
-            self.report.touch(now);
-            return;
-        }
-        let (reason, message) = match fault {
-            StartFault::Config(why) => ("CreateContainerConfigError", why),
-            StartFault::Create(why) => ("CreateContainerError", why),
-            StartFault::Run(why) => {
-                container.attempt = Some(attempt);
-                ("RunContainerError", why)
-            }
-        };
-        // What is missing may be made at any moment, so that is looked for at a steady pace; what cannot be run
-        // stays so until someone pushes something else.
-        let wait = match reason {
-            "CreateContainerConfigError" => 10_000,
-            _ => container.crash.fail(now),
-        };
-        container.step = ContainerStep::Idle { until: Some(now + wait) };
-        container.waiting = WaitingReason { reason, message: message.clone() };
-        self.event(now, Some(at), EventKind::Warning, "Failed", format!("Error: {message}"), out);
-        self.report.touch(now);
-    }
-
-    fn exited(&mut self, now: Time, at: &ContainerRef, attempt: u32, exit: Exit, out: &mut Vec<Out>) {
-        let runs = |step: &ContainerStep| {
-            matches!(
-                step,
-                ContainerStep::Starting { .. } | ContainerStep::PostStart { .. } | ContainerStep::Running { .. }
-            )
-        };
-        let Some(at) = self.find(at, runs) else { return };
-        if self.ends_rehearsal(at, now) {
-            return;
-        }
-        match self.containers[at].step {
-            ContainerStep::Starting { .. } if self.containers[at].next_attempt() != attempt => return,
-            ContainerStep::Starting { .. } if exit.reason == ExitReason::ContainerCannotRun => {
-                self.containers[at].attempt = Some(attempt);
-                if self.containers[at].last.is_some() {
-                    self.containers[at].crash.attempt(now);
-                }
-                self.event(now, Some(at), EventKind::Warning, "Failed", format!("Error: {}", exit.message), out);
-            }
-            ContainerStep::Starting { .. } => self.began(at, attempt, now, out),
-            _ if self.containers[at].attempt != Some(attempt) => return,
-            _ => {}
-        }
-        if exit.reason == ExitReason::OomKilled {
-            let message = format!("Container {} ran out of memory: {}", self.containers[at].name, exit.message);
-            self.event(now, Some(at), EventKind::Warning, "OOMKilled", message, out);
-        }
-        let end = Terminated {
-            exit_code: exit.code,
-            reason: if self.is_suspended() { EVICTED } else { exit.reason.as_str() }.to_owned(),
-            message: self.suspension.as_ref().map_or(exit.message, |suspension| suspension.message.clone()),
-            started_at: exit.started_at,
-            finished_at: exit.finished_at,
-            container_id: container_id(&self.uid, &self.containers[at].name, attempt),
-        };
-        self.containers[at].probes.clear();
-        self.finish_resize(at, now, out);
-        let code = end.exit_code;
-        self.fail_if_interrupted(at, code);
-        if self.resumes_after_shutdown(at, code) {
-            self.wait_for_next_agent(at, end);
-        } else if self.ending().is_none()
-            && !self.restarts_all_containers(at, code, now, out)
-            && self.restarts(at, code)
-        {
-            self.start_again(at, end, now, out);
-            if self.containers[at].renewed {
-                // It mostly runs again before anybody needs to know that it doesn't.
-                return self.report.touch_later(now + RUNNING_WRITE_MS);
-            }
-        } else {
-            self.containers[at].step = ContainerStep::Ended(end);
-        }
-        self.report.touch(now);
-    }
-
-    fn restarts(&self, at: usize, exit_code: i32) -> bool {
-        let container = &self.containers[at];
-        container.renewed || container.restarts(&self.pod, exit_code)
-    }
-
-    fn start_again(&mut self, at: usize, end: Terminated, now: Time, out: &mut Vec<Out>) {
-        if self.ends_run(at, &end, now, out) {
-            return;
-        }
-        let reference = self.reference();
-        let container = &mut self.containers[at];
-        container.last = Some(end);
-        let wait = if container.renewed { 0 } else { container.crash.wait_after_end(now) };
-        if wait == 0 {
-            container.step = ContainerStep::Idle { until: None };
-            container.waiting = WaitingReason { reason: "ContainerCreating", message: String::new() };
-            return;
-        }
-        let id = format!("{}_{}({})", reference.name, reference.namespace, reference.uid);
-        let name = &container.name;
-        let seconds = short_duration(wait);
-        container.step = ContainerStep::Idle { until: Some(now + wait) };
-        container.waiting = WaitingReason {
-            reason: "CrashLoopBackOff",
-            message: format!("back-off {seconds} restarting failed container={name} pod={id}"),
-        };
-        let message = format!("Back-off restarting failed container {name} in pod {id}");
-        self.event(now, Some(at), EventKind::Warning, "BackOff", message, out);
-    }
-
-    fn probed(
-        &mut self,
-        now: Time,
-        at: &ContainerRef,
-        attempt: u32,
-        kind: ProbeKind,
-        outcome: ProbeOutcome,
-        out: &mut Vec<Out>,
-    ) {
-        let Some(at) = self.find(at, |step| matches!(step, ContainerStep::Running { .. })) else { return };
-        let container = &mut self.containers[at];
-        if container.attempt != Some(attempt) {
-            return;
-        }
-        let was_ready = container.ready();
-        let was_started = container.started();
-        let Some(probe) = container.probes.iter_mut().find(|p| p.kind == kind) else { return };
-        let warning = match &outcome {
-            ProbeOutcome::Warning(why) => Some(format!("{} probe warning: {why}", kind.title())),
-            _ => None,
-        };
-        let finding = probe.answer(now, outcome);
-        let failed = probe.failed();
-        let own_grace = probe.probe.termination_grace_period_seconds;
-        let ready = container.ready();
-        let started = container.started();
-        let name = container.name.clone();
-        if let ProbeFinding::Failed(why) = finding {
-            let message = format!("{} probe failed: {why}", kind.title());
-            self.event(now, Some(at), EventKind::Warning, "Unhealthy", message, out);
-        }
-        if let Some(message) = warning {
-            self.event(now, Some(at), EventKind::Warning, "ProbeWarning", message, out);
-        }
-        let stopping = !matches!(self.containers[at].step, ContainerStep::Running { halt: Halt::No, .. });
-        if failed && kind != ProbeKind::Readiness && !stopping {
-            let grace_ms = own_grace
-                .map_or_else(|| self.grace_ms(Ending::Over), |s| u64::try_from(s).unwrap_or(0).saturating_mul(1000));
-            let then = if self.restarts(at, CODE_TOLD_TO_END) { ", will be restarted" } else { "" };
-            let message = format!("Container {name} failed {} probe{then}", kind.title().to_ascii_lowercase());
-            self.restart(at, grace_ms, &message, now, out);
-        }
-        match (was_ready, ready) {
-            (false, true) if !self.all_ready() => self.report.touch_later(now + RUNNING_WRITE_MS),
-            (a, b) if a != b => self.report.touch(now),
-            _ if was_started != started => self.report.touch_later(now + RUNNING_WRITE_MS),
-            _ => {}
-        }
-    }
-
-    // ---- saying so ----
 
     fn write_status(&mut self, now: Time, config: &Config, waiting: usize, out: &mut Vec<Out>) {
         if self.gone || self.archived {

@@ -17,8 +17,8 @@ mod timetable;
 mod writes;
 
 use crate::Agent;
-use crate::message::{PullFault, PulledImage, Remedy};
-use dhow_runtime_contract::MemoryInUse;
+use crate::message::{HookKind, ProbeKind, ProbeOutcome, PullFault, PulledImage, Remedy, StartFault, Written};
+use dhow_runtime_contract::{Exit, ExitReason, MemoryInUse};
 use dhow_types::Machine;
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
