@@ -41,7 +41,7 @@ const WATCHED: [&str; 5] = [
     "/apis/networking.k8s.io/v1/networkpolicies",
 ];
 
-/// As the agent: `node/daemon/src/cluster/register.rs`, `server_choice.rs` and `events.rs`.
+/// As the agent: `dhow_agent::heartbeat`, and the node's `register/heartbeat.rs`, `server_choice.rs` and `events.rs`.
 const LEASE_EVERY: Duration = Duration::from_secs(10);
 const STATUS_EVERY: Duration = Duration::from_secs(300);
 const HEARTBEAT_SLOW: Duration = Duration::from_secs(5);

@@ -1,5 +1,6 @@
 //! The node's membership in the cluster: its identity, its Node object, its Site and its links to the control nodes.
 
+pub(crate) mod capacity;
 pub(crate) mod control_nodes;
 pub(crate) mod disconnection;
 pub(crate) mod feed;

@@ -11,6 +11,7 @@
 //! [`eviction`] selects the Pods to evict when resources run low, [`volume_health`] reports volumes that exceed their
 //! capacity, and [`rate`] computes usage rates. [`exits`] keeps how containers ended across a restart of the agent, and
 //! [`renewal`] schedules the renewal of the node's certificate. [`capacity`] computes how many Pods the node accepts.
+//! [`heartbeat`] is a second machine, which decides when the node writes its own status and Lease.
 //!
 //! Invariants: no clock, randomness, I/O or tasks. Every decision follows from the inputs so far. A container that the
 //! agent considers running was reported as started and not yet as exited. A Pod is deleted from the API only after all
@@ -33,6 +34,7 @@ pub mod ephemeral;
 pub mod eviction;
 pub mod exits;
 pub mod files;
+pub mod heartbeat;
 pub mod images;
 pub mod ipam;
 pub mod k8s;

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use dhow_agent::heartbeat::StoredNodeState;
 use dhow_api::enrollment::refusal::Refusal;
 use dhow_client::Client;
 use dhow_tasks::Tasks;
 use dhow_types::Chain;
 use tokio::sync::watch;
 
-use crate::cluster::register::{Registration, StoredNodeState};
+use crate::cluster::register::Registration;
 use crate::last_known::LastKnown;
 use crate::last_known::contact::refusal_of;
 

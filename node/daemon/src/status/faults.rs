@@ -4,6 +4,7 @@ pub(crate) mod duties;
 
 use std::collections::BTreeMap;
 
+use dhow_agent::heartbeat::Fault;
 use dhow_api::Tree;
 use dhow_tasks::now;
 use dhow_types::Time;
@@ -22,14 +23,6 @@ const CONDITIONS: [&str; 6] =
 /// The current faults, the oldest first. Cheap to clone.
 #[derive(Clone, Default)]
 pub(crate) struct Faults(watch::Sender<BTreeMap<u64, Fault>>);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Fault {
-    condition: &'static str,
-    pub(crate) reason: &'static str,
-    pub(crate) message: String,
-    since: Time,
-}
 
 /// Ends a fault when dropped.
 #[must_use]

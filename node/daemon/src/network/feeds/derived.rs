@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use dhow_agent::heartbeat::StoredNodeState;
 use dhow_api::{Tree, meta};
 use dhow_engine::NodeMemory;
 use dhow_net_types::{HARDENED_LABEL, HARDENED_NAMESPACE, external_ip_fault, is_hardened};
@@ -13,7 +14,7 @@ use tokio::sync::watch;
 
 use super::{Kind, Name, Origin};
 use crate::cluster::control_nodes::ControlNodes;
-use crate::cluster::register::{StoredNodeState, pod_cidrs};
+use crate::cluster::register::pod_cidrs;
 use crate::cluster::site::Site;
 use crate::images::Images;
 use crate::logs::Logs;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use dhow_agent::heartbeat::StoredNodeState;
 use dhow_api::feed::{Collection, Mirror, PATH, SCOPES, SHARES, WORKLOADS};
 use dhow_client::{Frames, jitter};
 use dhow_types::{Backoff, Chain};
@@ -11,7 +12,6 @@ use tokio::time::{Instant, sleep};
 
 use super::{Feeder, Kind, Origin, Table, Text};
 use crate::cluster::feed::{Source, plural_of};
-use crate::cluster::register::StoredNodeState;
 use crate::network::workloads;
 
 /// The delays between attempts to open the feed.
