@@ -1,6 +1,6 @@
 //! Decodes a request body into a tree, rejecting what Kubernetes rejects with the same messages.
 //!
-//! A body is parsed ([`read`]: JSON, YAML or protobuf, recording duplicate keys), checked against its type ([`check`]:
+//! A body is parsed (JSON by [`json`], YAML by [`yaml`], or protobuf), checked against its type ([`check`]:
 //! a wrong type is an error, and [`Validation`] decides about unknown and duplicate fields) and normalized
 //! ([`normal`]), so that equivalent objects from different clients become the same tree.
 //!
@@ -8,17 +8,16 @@
 //! the caller limits the body's size.
 
 mod check;
+mod json;
 mod normal;
-mod read;
 mod yaml;
-mod yaml_limits;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
 use crate::field::{Fault, quote};
 use crate::protobuf::go_duration;
-use crate::schema::{FieldType, META, Schema, Type, table};
+use crate::schema::{META, Schema, Type, table};
 use crate::status::ApiError;
 use crate::{Tree, full};
 
@@ -64,6 +63,15 @@ pub struct Decoded {
     pub warnings: Vec<String>,
 }
 
+/// A parsed body.
+struct Read {
+    tree: Tree,
+    /// The paths of repeated keys. The tree has the last value of each.
+    duplicates: Vec<String>,
+    /// The line and name of the first repeated key in YAML, in Kubernetes' words.
+    first_duplicate: Option<String>,
+}
+
 /// Reads a body. The object is checked against its schema, gets its `apiVersion` and `kind` if it has none, and is put into
 /// normal form; without a schema, any object is taken as it is.
 pub fn decode<'a>(
@@ -88,21 +96,28 @@ pub fn decode_as_written<'a>(
     let schema = schema.into();
     let expected = schema.table_type();
     let read = match media {
-        Media::Json => read::json(body),
-        Media::Yaml => read::yaml(body),
+        Media::Json => json::read(body),
+        Media::Yaml => yaml::read(body, schema),
         Media::Protobuf if matches!(schema, Schema::Custom(_)) => {
             return Err(ApiError::unsupported_media_type("application/json, application/yaml"));
         }
         Media::Protobuf => match crate::protobuf::to_tree_as(body, expected) {
-            Ok(tree) => Ok(read::Read { tree, duplicates: Vec::new() }),
+            Ok(tree) => Ok(Read { tree, duplicates: Vec::new(), first_duplicate: None }),
             Err(error) => Err(error.to_string()),
         },
     };
-    let read::Read { mut tree, duplicates } = read.map_err(|why| unreadable(&why, body, schema))?;
-    if media == Media::Yaml {
-        read_octals(&mut tree, schema);
-        yaml::read_booleans(&mut tree, body, schema);
-    }
+    accept(read.map_err(|why| unreadable(&why, body, schema))?, body, schema, validation)
+}
+
+/// Reads the YAML body of a server-side apply. The schema only decides which boolean words stay strings.
+pub fn decode_apply(body: &[u8], schema: Schema<'_>, validation: Validation) -> Result<Decoded, ApiError> {
+    let read = yaml::read(body, schema).map_err(|why| unreadable(&why, body, Schema::Unknown))?;
+    accept(read, body, Schema::Unknown, validation)
+}
+
+/// Checks a parsed body against its schema.
+fn accept(read: Read, body: &[u8], schema: Schema<'_>, validation: Validation) -> Result<Decoded, ApiError> {
+    let Read { mut tree, duplicates, first_duplicate } = read;
     let duplicates = duplicates.into_iter().map(|path| format!("duplicate field {}", quote(&path)));
     let strict = match schema {
         Schema::Type(expected) => {
@@ -118,9 +133,11 @@ pub fn decode_as_written<'a>(
             let why = format!("json: cannot unmarshal {found} into Go value of type map[string]interface {{}}");
             return Err(ApiError::bad_request(why));
         }
-        // What is applied, whose place upstream names.
-        Schema::Unknown if media == Media::Yaml && duplicates.len() > 0 && validation != Validation::Ignore => {
-            let place = read::repeated_key(body).unwrap_or_default();
+        // For a server-side apply, Kubernetes names the line.
+        Schema::Unknown
+            if validation != Validation::Ignore
+                && let Some(place) = first_duplicate =>
+        {
             let why = format!(
                 "error strict decoding YAML: error converting YAML to JSON: yaml: unmarshal errors:\n  {place}"
             );
@@ -136,14 +153,6 @@ pub fn decode_as_written<'a>(
         _ => unfit(&tree, schema, &why),
     })?;
     Ok(Decoded { tree, warnings })
-}
-
-/// Reads the YAML body of a server-side apply. The schema only decides which scalars are octal numbers or booleans.
-pub fn decode_apply(body: &[u8], schema: Schema<'_>, validation: Validation) -> Result<Decoded, ApiError> {
-    let mut decoded = decode(body, Media::Yaml, Schema::Unknown, validation)?;
-    read_octals(&mut decoded.tree, schema);
-    yaml::read_booleans(&mut decoded.tree, body, schema);
-    Ok(decoded)
 }
 
 /// Names the unknown fields of an object, or the first value of a wrong type. Those of a custom kind are taken away.
@@ -227,37 +236,6 @@ pub fn normalize<'a>(tree: &mut Tree, schema: impl Into<Schema<'a>>, whole: Whol
         (Schema::Type(expected), Whole::No) => normal::present(tree, expected),
         (Schema::Custom(structural), _) => structural.settle(tree, &mut Vec::new()),
         (Schema::Unknown, _) => {}
-    }
-}
-
-/// Reads octal numbers of YAML 1.1, such as `defaultMode: 0644`, where the type wants a whole number. The reader is one
-/// of YAML 1.2, for which they are texts.
-fn read_octals<'a>(tree: &mut Tree, schema: impl Into<Schema<'a>>) {
-    if let Schema::Type(expected) = schema.into() {
-        read_octals_as(tree, expected);
-    }
-}
-
-fn read_octals_as(tree: &mut Tree, expected: &Type) {
-    for (key, value) in tree.as_object_mut().into_iter().flatten() {
-        if let Some(field) = expected.field(key) {
-            read_octal(value, &field.ty);
-        }
-    }
-}
-
-fn read_octal(value: &mut Tree, ty: &FieldType) {
-    match (ty, &mut *value) {
-        (FieldType::Int32 | FieldType::Int64, Tree::String(text)) => {
-            let digits = text.strip_prefix('0').filter(|rest| rest.bytes().all(|byte| byte.is_ascii_digit()));
-            if let Some(number) = digits.and_then(|digits| i64::from_str_radix(digits, 8).ok()) {
-                *value = number.into();
-            }
-        }
-        (FieldType::Object(name), Tree::Object(_)) => read_octals(value, *name),
-        (FieldType::List(entry), Tree::Array(values)) => values.iter_mut().for_each(|value| read_octal(value, entry)),
-        (FieldType::Map(entry), Tree::Object(values)) => values.values_mut().for_each(|value| read_octal(value, entry)),
-        _ => {}
     }
 }
 

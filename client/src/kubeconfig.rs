@@ -9,8 +9,9 @@ mod proxy;
 use crate::{Client, ClientError, Config};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use dhow_files::read_user_text;
 use dhow_pki::Identity;
-use file::{Cluster, Context, File, Named, Text, User, read_text};
+use file::{Cluster, Context, File, Named, Text, User};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -50,7 +51,7 @@ pub enum ConfigError {
         /// The file.
         path: PathBuf,
         /// The parser's error.
-        source: serde_yaml::Error,
+        source: dhow_yaml::YamlError,
     },
     /// Something that it refers to is missing or unreadable.
     #[error("the kubeconfig `{}`: {what}", path.display())]
@@ -102,15 +103,6 @@ impl Config {
     }
 }
 
-/// Removes the file's text from an error, because it may be a key or a token.
-pub fn without_text(error: serde_yaml::Error) -> serde_yaml::Error {
-    let message = error.to_string();
-    match message.split_once(" \"").and_then(|(before, rest)| Some((before, rest.rsplit_once('"')?.1))) {
-        Some((before, after)) => serde::de::Error::custom(format_args!("{before}{after}")),
-        None => error,
-    }
-}
-
 impl Kubeconfig {
     /// Reads one file.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
@@ -152,14 +144,13 @@ impl Kubeconfig {
     }
 
     fn with_file(self, path: &Path) -> Result<Self, ConfigError> {
-        let text = read_text(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+        let text = read_user_text(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
         self.with(path, &text)
     }
 
     fn with(mut self, path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let file: Option<File> = serde_yaml::from_str(text)
-            .map_err(|error| ConfigError::Parse { path: path.to_owned(), source: without_text(error) })?;
-        let file = file.unwrap_or_default();
+        let file: File =
+            dhow_yaml::from_str(text).map_err(|source| ConfigError::Parse { path: path.to_owned(), source })?;
         if self.current_context.is_empty() {
             self.current_context = file.current_context.unwrap_or_default();
         }
@@ -265,7 +256,7 @@ fn pem(field: &str, data: &Text, file: &Text, dir: &Path) -> Result<Option<Strin
         return String::from_utf8(bytes).map(Some).map_err(|err| format!("`{field}-data`: {err}"));
     }
     let Some(file) = file.get().map(|file| dir.join(file)) else { return Ok(None) };
-    read_text(&file).map(Some).map_err(|err| format!("`{field}`: `{}`: {err}", file.display()))
+    read_user_text(&file).map(Some).map_err(|err| format!("`{field}`: `{}`: {err}", file.display()))
 }
 
 #[cfg(test)]
@@ -303,6 +294,14 @@ users: [{name: u, user: {token: t}}]
         let config = parse(GOOD).unwrap();
         assert_eq!((config.server.as_str(), config.namespace.as_str()), ("https://127.0.0.1:6443", "shop"));
         assert_eq!((config.ca_pem.as_deref(), config.token.as_deref()), (Some("CA"), Some("t")));
+    }
+
+    #[test]
+    fn the_dialect_is_that_of_kubectl() {
+        let text = GOOD
+            .replace("{token: t}", "{<<: {token: 0123}}")
+            .replace("{server", "{insecure-skip-tls-verify: no, server");
+        assert_eq!(parse(&text).unwrap().token.as_deref(), Some("0123"));
     }
 
     #[test]

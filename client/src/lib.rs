@@ -38,7 +38,7 @@ pub use error::{CertificateProblem, ClientError, Status, refusal};
 pub use failover::GENERATION_HEADER;
 pub use frames::Frames;
 pub use http::Method;
-pub use kubeconfig::{ConfigError, Kubeconfig, Overrides, without_text};
+pub use kubeconfig::{ConfigError, Kubeconfig, Overrides};
 pub use path::{escape, resource_path};
 pub use preset::pin_preset;
 pub use session::{SessionEvent, SessionInput, SessionOutput};

@@ -15,3 +15,4 @@ mod printer;
 mod programs;
 mod prometheus;
 mod start_pages;
+mod yaml;

@@ -191,7 +191,7 @@ spec:
     assert_eq!(twice.warnings, [r#"unknown field "1""#, r#"duplicate field "spec""#]);
     let applied = decode(b"\nkind: Pod\nspec:\n  a: 1\n  a: 2\n", Media::Yaml, None, Validation::Strict).unwrap_err();
     assert!(applied.message.ends_with("\n  line 5: key \"a\" already set in map"), "{}", applied.message);
-    for bad in ["a: [", "a: .nan", "a: !x 1", "a: 1\n---\nb: 2", "", "- 1", "\u{1}"] {
+    for bad in ["a: [", "a: .nan", "a: 1\n---\nb: 2", "", "- 1", "\u{1}"] {
         assert!(decode(bad.as_bytes(), Media::Yaml, Some(POD), Validation::Ignore).is_err(), "{bad:?}");
     }
 }
@@ -208,7 +208,7 @@ fn octals_of_yaml_1_1_are_numbers_where_one_is_wanted() {
         assert_eq!(tree["spec"]["volumes"][0]["secret"]["defaultMode"], expected, "{mode}");
         assert_eq!(tree["metadata"]["name"], "0644");
     }
-    for bad in ["0689", "abc", "'0x1a4'", "'420'", "0777777777777777777777777"] {
+    for bad in ["'0644'", "0.5", "abc", "'0x1a4'", "'420'", "0777777777777777777777777"] {
         assert!(read(bad, Media::Yaml).is_err(), "{bad}");
     }
     assert!(read("\"0644\"", Media::Json).is_err(), "JSON has no octals");

@@ -1,102 +1,77 @@
-//! Applies the YAML 1.1 booleans that Kubernetes accepts (`yes`, `off`) to a tree from the YAML 1.2 reader.
-//!
-//! An unquoted word stays a string where the schema expects one, although Kubernetes rejects it there.
+//! Converts a YAML body to a tree, as Kubernetes does, with one exception: a boolean word (`yes`, `off`) stays a string
+//! where the schema expects one. Kubernetes rejects it there.
 
-use super::read;
+use super::Read;
 use crate::Tree;
+use crate::field::quote;
 use crate::schema::{Alternative, FieldType, Schema, Type, table};
-use crate::structural::{Additional, Node, ValueType};
-
-/// The value of a word that is a boolean in YAML 1.1 but a string in YAML 1.2.
-pub(super) fn boolean(word: &str) -> Option<bool> {
-    match word {
-        "y" | "Y" | "yes" | "Yes" | "YES" | "on" | "On" | "ON" => Some(true),
-        "n" | "N" | "no" | "No" | "NO" | "off" | "Off" | "OFF" => Some(false),
-        _ => None,
-    }
-}
-
-/// Converts the unquoted boolean words in `tree`, which was read from `body`.
-pub(super) fn read_booleans(tree: &mut Tree, body: &[u8], schema: Schema<'_>) {
-    if !has_boolean_word(tree) {
-        return;
-    }
-    // A tree does not record quotes, so the body is read again. Both trees have the same shape.
-    let Some(converted) = read::yaml_with_booleans(body) else { return };
-    match schema {
-        Schema::Type(expected) => object(tree, &converted, expected),
-        Schema::Custom(structural) => custom(tree, &converted, structural.root(), true),
-        Schema::Unknown => {}
-    }
-}
-
-fn has_boolean_word(tree: &Tree) -> bool {
-    match tree {
-        Tree::String(text) => boolean(text).is_some(),
-        Tree::Array(entries) => entries.iter().any(has_boolean_word),
-        Tree::Object(map) => map.values().any(has_boolean_word),
-        _ => false,
-    }
-}
-
-fn object(tree: &mut Tree, converted: &Tree, expected: &Type) {
-    for (key, value) in tree.as_object_mut().into_iter().flatten() {
-        match expected.field(key).map(|field| &field.ty) {
-            // `default` and `example` in a CRD have the type that is declared next to them.
-            Some(FieldType::Json) if converted["type"] == "boolean" => value.clone_from(&converted[key]),
-            Some(ty) => built_in(value, &converted[key], ty),
-            None => {}
-        }
-    }
-}
-
-fn built_in(value: &mut Tree, converted: &Tree, ty: &FieldType) {
-    match (ty, &mut *value) {
-        (FieldType::Bool | FieldType::ObjectOr(_, Alternative::Truth), Tree::String(_)) | (FieldType::Raw, _) => {
-            value.clone_from(converted);
-        }
-        (FieldType::Object(name) | FieldType::ObjectOr(name, _), Tree::Object(_)) => {
-            if let Some(expected) = table().get(name) {
-                object(value, converted, expected);
-            }
-        }
-        (FieldType::List(entry), Tree::Array(values)) => {
-            values.iter_mut().enumerate().for_each(|(index, value)| built_in(value, &converted[index], entry));
-        }
-        (FieldType::Map(entry), Tree::Object(values)) => {
-            values.iter_mut().for_each(|(key, value)| built_in(value, &converted[key], entry));
-        }
-        _ => {}
-    }
-}
-
-fn custom(value: &mut Tree, converted: &Tree, node: &Node, is_resource: bool) {
-    let child = |value: &mut Tree, converted: &Tree, node: Option<&Node>| match node {
-        Some(node) => custom(value, converted, node, node.is_embedded),
-        None => value.clone_from(converted),
-    };
-    match value {
-        Tree::Object(map) => {
-            let additional = if let Additional::Of(node) = &node.additional { Some(&**node) } else { None };
-            for (key, value) in map {
-                match key.as_str() {
-                    "apiVersion" | "kind" if is_resource => {}
-                    "metadata" if is_resource => built_in(value, &converted[key], &OBJECT_META),
-                    _ => child(value, &converted[key], node.field(key).or(additional)),
-                }
-            }
-        }
-        Tree::Array(values) => {
-            for (index, value) in values.iter_mut().enumerate() {
-                child(value, &converted[index], node.items.as_deref());
-            }
-        }
-        _ if node.ty == Some(ValueType::String) || node.is_int_or_string => {}
-        _ => value.clone_from(converted),
-    }
-}
+use crate::structural::{self, Additional, ValueType};
+use dhow_yaml::{Document, Duplicate, Node, Value};
 
 const OBJECT_META: FieldType = FieldType::Object("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
+
+pub(super) fn read(body: &[u8], schema: Schema<'_>) -> Result<Read, String> {
+    let text = dhow_types::decode_text(body).map_err(|error| format!("yaml: {error}"))?;
+    let Document { root, duplicates, .. } = dhow_yaml::document(&text).map_err(|error| format!("yaml: {error}"))?;
+    let tree = match schema {
+        Schema::Type(expected) => object(&root, expected),
+        Schema::Custom(structural) => custom(&root, structural.root(), true),
+        Schema::Unknown => root.to_tree(),
+    };
+    let place = |Duplicate { line, key, .. }: &Duplicate| format!("line {line}: key {} already set in map", quote(key));
+    let first_duplicate = duplicates.first().map(place);
+    Ok(Read { tree, duplicates: duplicates.into_iter().map(|duplicate| duplicate.path).collect(), first_duplicate })
+}
+
+fn object(node: &Node, expected: &Type) -> Tree {
+    let declares_boolean = || node.get("type").and_then(Node::as_scalar).is_some_and(|ty| ty.text() == "boolean");
+    node.to_tree_with(&|key, child| match key.and_then(|key| expected.field(key)).map(|field| &field.ty) {
+        // `default` and `example` in a CRD have the type that is declared next to them.
+        Some(FieldType::Json) if declares_boolean() => child.to_tree(),
+        Some(ty) => built_in(child, ty),
+        None => child.to_tree(),
+    })
+}
+
+fn built_in(node: &Node, ty: &FieldType) -> Tree {
+    match (ty, &node.value) {
+        (FieldType::Bool | FieldType::ObjectOr(_, Alternative::Truth), Value::Scalar(_)) | (FieldType::Raw, _) => {
+            node.to_tree()
+        }
+        (FieldType::Object(name) | FieldType::ObjectOr(name, _), Value::Map(_)) => match table().get(name) {
+            Some(expected) => object(node, expected),
+            None => node.to_tree(),
+        },
+        (FieldType::List(entry), Value::List(_)) | (FieldType::Map(entry), Value::Map(_)) => {
+            node.to_tree_with(&|_, child| built_in(child, entry))
+        }
+        _ => with_words(node),
+    }
+}
+
+fn custom(node: &Node, schema: &structural::Node, is_resource: bool) -> Tree {
+    if node.as_scalar().is_some() && (schema.ty == Some(ValueType::String) || schema.is_int_or_string) {
+        return with_words(node);
+    }
+    let additional = if let Additional::Of(schema) = &schema.additional { Some(&**schema) } else { None };
+    node.to_tree_with(&|key, child| {
+        let schema = match key {
+            Some("apiVersion" | "kind") if is_resource => return with_words(child),
+            Some("metadata") if is_resource => return built_in(child, &OBJECT_META),
+            Some(key) => schema.field(key).or(additional),
+            None => schema.items.as_deref(),
+        };
+        schema.map_or_else(|| child.to_tree(), |schema| custom(child, schema, schema.is_embedded))
+    })
+}
+
+/// Converts a node in which boolean words are strings.
+fn with_words(node: &Node) -> Tree {
+    match node.as_scalar() {
+        Some(scalar) if scalar.is_boolean_word() => scalar.text().into(),
+        _ => node.to_tree_with(&|_, child| with_words(child)),
+    }
+}
 
 #[cfg(test)]
 mod tests {
@@ -128,6 +103,20 @@ mod tests {
                 assert_eq!(decoded.tree["metadata"]["labels"]["a"], "on");
                 assert_eq!(decoded.tree["spec"]["containers"][0]["args"][0], "no");
             }
+        }
+    }
+
+    #[test]
+    fn merge_keys_are_resolved() {
+        let pod = Schema::from("io.k8s.api.core.v1.Pod");
+        let body = b"spec:
+  containers:
+  - &first {name: a, args: [no], stdin: yes, resources: {limits: {memory: 64Mi}}}
+  - {<<: *first, name: b}";
+        let expected = json!({"name": "b", "args": ["no"], "stdin": true, "resources": {"limits": {"memory": "64Mi"}}});
+        for decoded in [decode(body, Media::Yaml, pod, Validation::Strict), decode_apply(body, pod, Validation::Strict)]
+        {
+            assert_eq!(decoded.unwrap().tree["spec"]["containers"][1], expected);
         }
     }
 

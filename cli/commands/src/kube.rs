@@ -267,14 +267,16 @@ pub(crate) fn manifests(paths: &[PathBuf]) -> anyhow::Result<Vec<Tree>> {
     let mut trees = Vec::new();
     for path in paths {
         if path == Path::new("-") {
-            let mut text = String::new();
-            std::io::stdin().read_to_string(&mut text).context("reading manifests from standard input")?;
+            let reading = "reading manifests from standard input";
+            let mut bytes = Vec::new();
+            std::io::stdin().read_to_end(&mut bytes).context(reading)?;
+            let text = dhow_types::decode_text(&bytes).context(reading)?;
             documents(&text, "standard input", &mut trees)?;
             continue;
         }
         for file in files(path)? {
-            let text =
-                std::fs::read_to_string(&file).with_context(|| format!("reading the manifest `{}`", file.display()))?;
+            let text = dhow_files::read_user_text(&file)
+                .with_context(|| format!("reading the manifest `{}`", file.display()))?;
             documents(&text, &file.display().to_string(), &mut trees)?;
         }
     }

@@ -43,10 +43,10 @@ fn merge_into(path: &Path, own: &str, current: Current) -> anyhow::Result<()> {
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {
-    match fs::read_to_string(path) {
+    match dhow_files::read_user_text(path) {
         Ok(text) => Ok(text),
         Err(err) if err.kind() == ErrorKind::NotFound => Ok(String::new()),
-        Err(err) if err.kind() == ErrorKind::InvalidData => Err(untouched(path, &"it is not valid UTF-8")),
+        Err(err) if err.kind() == ErrorKind::InvalidData => Err(untouched(path, &err)),
         Err(err) => Err(err).with_context(|| format!("reading `{}`", path.display())),
     }
 }
@@ -111,7 +111,7 @@ mod tests {
     fn a_file_of_something_else_is_refused_and_left_alone() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notes");
-        for bytes in [&b"a: b: c\n"[..], b"shopping: [milk\n", b"\xff\xfe", b"just words"] {
+        for bytes in [&b"a: b: c\n"[..], b"shopping: [milk\n", b"\xff\xd8\xff", b"just words"] {
             fs::write(&path, bytes).unwrap();
             for err in
                 [checked_path(Some(&path), dir.path()).unwrap_err(), write(&path, OWN, Current::Keep).unwrap_err()]

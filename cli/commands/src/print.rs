@@ -49,7 +49,7 @@ impl OutputFormat {
         };
         let file = || {
             let path = argument()?;
-            std::fs::read_to_string(path).with_context(|| format!("reading `{path}`"))
+            dhow_files::read_user_text(path).with_context(|| format!("reading `{path}`"))
         };
         Ok(Self::Objects(match name {
             "wide" => return Ok(Self::Wide),

@@ -146,12 +146,8 @@ pub(crate) async fn build_image(session: &Session, directory: &Path, name: &str)
 /// Reads a file of the component in `directory`. It can be in UTF-16, as PowerShell saves the output of `pip freeze`.
 pub(crate) fn read(directory: &Path, file: &str) -> Option<String> {
     let bytes = std::fs::read(Some(directory.join(file)).filter(|path| path.is_file())?).ok()?;
-    let unit = match bytes[..] {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return Some(String::from_utf8_lossy(&bytes).into_owned()),
-    };
-    Some(String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>()))
+    // Sources in another encoding are still searched for ASCII.
+    Some(dhow_types::decode_text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes)).into_owned())
 }
 
 pub(crate) fn canonical(directory: &Path) -> anyhow::Result<PathBuf> {

@@ -112,9 +112,9 @@ pub fn read_text(read: Reader<'_>, path: &Path) -> Result<Option<String>, Diagno
     match read(path).map_err(|why| fault(&why))? {
         Entry::Missing => Ok(None),
         Entry::Directory(_) => Err(fault("is a directory, not a file")),
-        Entry::File(bytes) => match String::from_utf8(bytes) {
-            Ok(text) if !text.contains('\0') => Ok(Some(text)),
-            _ => Err(fault("is not UTF-8 text: save it as UTF-8")),
+        Entry::File(bytes) => match dhow_types::decode_text(&bytes) {
+            Ok(text) => Ok(Some(text.into_owned())),
+            Err(error) => Err(fault(&error.to_string())),
         },
     }
 }

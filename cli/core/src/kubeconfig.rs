@@ -4,7 +4,8 @@
 //! keeps its content and order, but not its comments.
 
 use crate::compat::kubeconfig::{remove_common_user, wrap_server_lists};
-use crate::yaml::{self, YamlError};
+use crate::yaml;
+use dhow_yaml::YamlError;
 use serde_json::{Map, Value as Tree, json};
 
 /// The extension by which an own entry is known: it lists all addresses of the cluster's API.
@@ -303,7 +304,7 @@ x-own: {b: 1, a: 2}
     #[test]
     fn what_is_no_kubeconfig_is_refused() {
         for (text, why) in [
-            ("{", "invalid YAML: line 2"),
+            ("{", "invalid YAML: line 1"),
             ("a: b: c", "invalid YAML: line 1"),
             ("just words", "invalid kubeconfig: expected a map"),
             ("a: 1\n---\nb: 1", "invalid kubeconfig: expected a single document"),

@@ -2,10 +2,8 @@
 //! string would be ambiguous. [`read`] does the reverse.
 
 pub(crate) mod edit;
-mod read;
 
-pub(crate) use read::{Dialect, MERGE_TAGS, read_as};
-pub use read::{YamlError, read};
+pub use dhow_yaml::read;
 
 use crate::goform;
 use crate::sort::natural;

@@ -1,6 +1,5 @@
 //! Credentials that change while a command runs: those of a plugin, and the token in a file.
 
-use super::file::read_text;
 use super::plugin::Plugin;
 use dhow_pki::Identity;
 use http::HeaderValue;
@@ -82,7 +81,7 @@ impl Renewing {
     }
 
     fn reread(&self, path: &Path, fallback: Option<&HeaderValue>) -> Result<Credential, String> {
-        let text = read_text(path).map_err(|err| err.to_string());
+        let text = dhow_files::read_user_text(path).map_err(|err| err.to_string());
         let token = text.and_then(|text| bearer(&text).ok_or_else(|| "it must contain one token".to_owned()));
         // The file may be in the middle of its replacement.
         let earlier = self.latest.lock().as_ref().and_then(|latest| latest.authorization.clone());

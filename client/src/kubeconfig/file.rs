@@ -4,8 +4,7 @@ use crate::SERVERS_EXTENSION;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 /// The fields that Dhow does not use.
 pub(super) type Others = BTreeMap<String, Option<IgnoredAny>>;
@@ -48,7 +47,7 @@ pub(super) struct Cluster {
 struct Extension {
     name: String,
     #[serde(default)]
-    extension: serde_yaml::Value,
+    extension: serde_json::Value,
 }
 
 #[derive(Clone, Default, Deserialize)]
@@ -112,31 +111,15 @@ impl Text {
 }
 
 impl Cluster {
-    pub(super) fn extension(&self, name: &str) -> Option<&serde_yaml::Value> {
+    pub(super) fn extension(&self, name: &str) -> Option<&serde_json::Value> {
         self.extensions.iter().flatten().find(|noted| noted.name == name).map(|noted| &noted.extension)
     }
 
     /// Returns the API's further addresses, in the order of the file.
     pub(super) fn servers_besides(&self, server: &str) -> Vec<String> {
         // Earlier releases wrote the list without an object around it.
-        let list =
-            self.extension(SERVERS_EXTENSION).and_then(|noted| noted.get("servers").unwrap_or(noted).as_sequence());
-        let urls = list.into_iter().flatten().filter_map(serde_yaml::Value::as_str);
+        let list = self.extension(SERVERS_EXTENSION).and_then(|noted| noted.get("servers").unwrap_or(noted).as_array());
+        let urls = list.into_iter().flatten().filter_map(serde_json::Value::as_str);
         urls.map(|url| url.trim_end_matches('/')).filter(|url| *url != server).map(str::to_owned).collect()
     }
-}
-
-/// Reads UTF-8, or the UTF-16 that a redirection in Windows PowerShell writes.
-pub(super) fn read_text(path: &Path) -> io::Result<String> {
-    let bytes = std::fs::read(path)?;
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        String::from_utf16(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>()).ok()
-    };
-    let text = match bytes[..] {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
-        _ => String::from_utf8(bytes).ok(),
-    };
-    let text = text.ok_or_else(|| io::Error::other("it is neither UTF-8 nor UTF-16"))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
 }

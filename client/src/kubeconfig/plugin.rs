@@ -50,10 +50,7 @@ impl Plugin {
             ("insecure-skip-tls-verify", json!(cluster.insecure_skip_tls_verify)),
             ("certificate-authority-data", json!(config.ca_pem.as_ref().map(|pem| STANDARD.encode(pem)))),
             ("proxy-url", json!(cluster.proxy_url.get())),
-            (
-                "config",
-                serde_json::to_value(cluster.extension(EXTENSION)).map_err(|err| format!("`{EXTENSION}`: {err}"))?,
-            ),
+            ("config", json!(cluster.extension(EXTENSION))),
         ];
         Ok(Self {
             // A bare name is looked up in PATH.

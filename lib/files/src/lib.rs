@@ -4,7 +4,7 @@
 //! sees the old content or the new, never a mix. [`write`] is for data that fits in memory, [`NewFile`] for streamed
 //! data. Keys and backups are read back first, by [`NewFile::commit_verified`]. [`Lock`] keeps a second process out of a directory. [`Found`] is an entry of a directory that others can write
 //! to, [`walk`] lists such a directory recursively, and [`remove_dir_all`] removes it. [`read_pieces`] reads past the
-//! page cache.
+//! page cache, and [`read_user_text`] reads a file that a user saved.
 //!
 //! Invariants: a file never has wider permissions than requested, not even briefly. All calls block, so async callers
 //! use a blocking thread. Knows nothing about the content.
@@ -14,12 +14,14 @@ mod lock;
 pub mod mirrored;
 mod read;
 mod remove;
+mod text;
 mod walk;
 
 pub use beneath::Found;
 pub use lock::{Lock, LockError};
 pub use read::{Origin, Pace, has_digest, is_damage, read_pieces};
 pub use remove::remove_dir_all;
+pub use text::read_user_text;
 pub use walk::{Entries, Entry, walk};
 
 use sha2::{Digest as _, Sha256};

@@ -1,5 +1,5 @@
 //! Types that all crates share: time, durations, back-off, revisions, identifiers, a seeded random number generator,
-//! a compact sort, varints, and the state machine trait.
+//! a compact sort, varints, the decoding of text, and the state machine trait.
 //!
 //! Invariants: nothing here reads a clock, uses system randomness or does I/O. The caller supplies `Time` and the seed
 //! of an [`Rng`]. A type belongs here only if two crates must agree on it.
@@ -13,6 +13,7 @@ mod machine;
 mod rng;
 mod share;
 mod sort;
+mod text;
 mod time;
 mod varint;
 
@@ -24,6 +25,7 @@ pub use machine::Machine;
 pub use rng::Rng;
 pub use share::is_within_share;
 pub use sort::ColdSort;
+pub use text::{TextError, decode_text};
 pub use time::{Time, TimeError};
 pub use varint::{put_varint, read_varint};
 

@@ -80,8 +80,8 @@ impl SpinApp {
 
 async fn pack(path: &Path, withheld: &BTreeSet<PathBuf>) -> Result<SpinApp, String> {
     let text = read(path, MANIFEST_BYTES_MAX as u64).map_err(|error| error.to_string())?;
-    let text = std::str::from_utf8(&text).map_err(|_| "it is not UTF-8 text; save it with that encoding")?;
-    let manifest = AppManifest::parse(text)?;
+    let text = dhow_types::decode_text(&text).map_err(|error| error.to_string())?;
+    let manifest = AppManifest::parse(&text)?;
     let root = path.parent().filter(|dir| *dir != Path::new("")).unwrap_or(Path::new("."));
     let mut lock = manifest.lock();
     // Mistakes in the manifest are reported before anything is downloaded.

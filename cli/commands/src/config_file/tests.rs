@@ -81,7 +81,7 @@ fn errors_name_the_line_and_the_remedy() {
         ("up", b"nodes: 2\nbind: [::]:6443", "line 2: "),
         ("up", b"nodes: 2\n---\nnodes: 3", "line 2: "),
         ("up", b"\nnodes=2", "line 2: "),
-        ("up", b"-----BEGIN PRIVATE KEY-----\nsecret", "invalid type: string, expected"),
+        ("up", b"-----BEGIN PRIVATE KEY-----\nsecret", "line 1: expected keys with values\nhint"),
         ("up", b"bind:", "line 1: `bind` has no value"),
         ("up", b"nodes: [1, 2]", "takes one value"),
         ("up", b"hardened: maybe", "must be `true` or `false`"),

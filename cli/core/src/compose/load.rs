@@ -3,7 +3,7 @@
 use super::merge::{self, KeyPath};
 use super::{Diagnostic, Entry, Reader, is_label, normalize, read_text};
 use crate::variables::{Interpolator, Variables};
-use crate::yaml::{self, Dialect};
+use dhow_yaml::Dialect;
 use serde_json::{Value as Tree, json};
 use std::path::{Path, PathBuf};
 
@@ -204,7 +204,7 @@ fn required_text(read: Reader<'_>, file: &Path) -> Result<String, Diagnostic> {
 
 fn parse(read: Reader<'_>, file: &Path) -> Result<Vec<Tree>, Diagnostic> {
     let text = required_text(read, file)?;
-    let mut documents = yaml::read_as(&text, Dialect::Compose)
+    let mut documents = dhow_yaml::read_as(&text, Dialect::Compose)
         .map_err(|err| Diagnostic::new(file.display(), format!("invalid YAML in {err}")))?;
     documents.retain(|document| !document.is_null());
     if !documents.iter().all(Tree::is_object) {

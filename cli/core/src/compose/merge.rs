@@ -1,6 +1,6 @@
 //! Merges one normalized Compose document into another.
 
-use crate::yaml::MERGE_TAGS;
+use dhow_yaml::MERGE_TAGS;
 use serde_json::Value as Tree;
 
 /// The keys that lead from the root of a document to a value.

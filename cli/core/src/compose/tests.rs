@@ -170,7 +170,7 @@ fn faults_are_named_with_their_paths() {
         ("environment: [{A: b}]", "services.web.environment: expected a map, or a list of strings"),
         ("command: a 'b", "balanced quotes"),
         ("command: '${X:?set X}'", "services.web.command: required variable `X` is missing a value: set X"),
-        ("image: again", "line 1: the key `image` is already defined"),
+        ("image: again", "line 1: `image` is already set in line 1"),
         ("env_file: no.env", "/shop/no.env: no such file"),
         ("volumes: ['other:/d']", "`other` is not defined in the top-level `volumes`"),
         ("volumes: ['./none:/d']", "use a named volume"),

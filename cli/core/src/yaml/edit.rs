@@ -3,7 +3,7 @@
 //! Each edit is checked by reading the result. One that would change anything else, as through an alias, is refused.
 
 use super::{is_other_type, read};
-use saphyr_parser::{Event, Marker, Parser};
+use dhow_yaml::{Dialect, Position};
 use serde_json::Value as Tree;
 
 /// The unchanged lines that a difference shows around each change.
@@ -69,23 +69,23 @@ impl Text {
         let mut edited = self.clone();
         match (fields.get_mut(edit.key), &edit.value) {
             (None, value) => {
-                let first_key = locate(&text, document, &edit.map, Target::FirstChild)?;
-                let indent = " ".repeat(first_key.col());
-                let end = self.end_of_block(first_key.line(), |line| line.starts_with(&indent));
+                let first_key = locate(&text, document, &edit.map)?;
+                let indent = " ".repeat(first_key.column);
+                let end = self.end_of_block(first_key.line, |line| line.starts_with(&indent));
                 edited.insert(end, edit.lines().iter().map(|line| format!("{indent}{line}")));
                 fields.insert(edit.key.to_owned(), value.clone());
             }
             (Some(Tree::Array(items)), Tree::Array(more)) => {
-                let first_item = locate(&text, document, &field, Target::FirstChild)?;
-                let (indent, _) = self.lines.get(first_item.line() - 1)?.now.split_once('-')?;
+                let first_item = locate(&text, document, &field)?;
+                let (indent, _) = self.lines.get(first_item.line - 1)?.now.split_once('-')?;
                 let is_inside = |line: &str| line.strip_prefix(indent).is_some_and(|it| it.starts_with([' ', '-']));
-                edited.insert(self.end_of_block(first_item.line(), is_inside), edit.items(indent));
+                edited.insert(self.end_of_block(first_item.line, is_inside), edit.items(indent));
                 items.extend(more.iter().cloned());
             }
             (Some(Tree::Number(old)), Tree::Number(new)) => {
-                let at = locate(&text, document, &field, Target::Itself)?;
-                let line = &mut edited.lines.get_mut(at.line() - 1)?.now;
-                let (head, tail) = line.split_at(line.char_indices().nth(at.col())?.0);
+                let at = locate(&text, document, &field)?;
+                let line = &mut edited.lines.get_mut(at.line - 1)?.now;
+                let (head, tail) = line.split_at(line.char_indices().nth(at.column)?.0);
                 let rest = tail.strip_prefix(&old.to_string()).filter(|rest| !rest.contains('#'))?;
                 *line = format!("{head}{new}{rest}");
                 *old = new.clone();
@@ -130,57 +130,11 @@ impl Text {
     }
 }
 
-#[derive(Clone, Copy, PartialEq)]
-enum Target {
-    Itself,
-    /// The first key of a map, or the first item of a list.
-    FirstChild,
-}
-
-/// A map or list that the parser is inside.
-struct Open {
-    pointer: String,
-    is_map: bool,
-    /// The keys and values so far.
-    children: usize,
-    key: String,
-}
-
-/// Finds the start of the value at a JSON pointer.
-fn locate(text: &str, document: usize, wanted: &str, target: Target) -> Option<Marker> {
-    let mut open: Vec<Open> = Vec::new();
-    let mut documents = 0;
-    let mut parser = Parser::new_from_str(text.trim_start_matches('\u{feff}'));
-    while let Some((event, span)) = parser.next_event().transpose().ok()? {
-        match event {
-            Event::DocumentEnd => documents += 1,
-            Event::MappingEnd | Event::SequenceEnd => drop(open.pop()),
-            Event::Scalar(..) | Event::Alias(_) | Event::MappingStart(..) | Event::SequenceStart(..) => {
-                let mut pointer = String::new();
-                if let Some(parent) = open.last_mut() {
-                    if documents == document && target == Target::FirstChild && parent.pointer == wanted {
-                        return Some(span.start);
-                    }
-                    parent.children += 1;
-                    if parent.is_map && parent.children % 2 == 1 {
-                        parent.key = if let Event::Scalar(key, ..) = event { key.into_owned() } else { String::new() };
-                        continue;
-                    }
-                    let name = if parent.is_map { parent.key.clone() } else { (parent.children - 1).to_string() };
-                    pointer = format!("{}/{name}", parent.pointer);
-                }
-                if documents == document && target == Target::Itself && pointer == wanted {
-                    return Some(span.start);
-                }
-                let is_map = matches!(event, Event::MappingStart(..));
-                if is_map || matches!(event, Event::SequenceStart(..)) {
-                    open.push(Open { pointer, is_map, children: 0, key: String::new() });
-                }
-            }
-            _ => {}
-        }
-    }
-    None
+/// Finds the value at a JSON pointer. The position of a map or a list is that of its first key or item.
+fn locate(text: &str, document: usize, pointer: &str) -> Option<Position> {
+    let root = dhow_yaml::documents(text, Dialect::Kubernetes).nth(document)?.ok()?.root;
+    let node = pointer.split('/').skip(1).try_fold(&root, |node, name| node.get(name))?;
+    Some(node.at)
 }
 
 /// A value on one line.

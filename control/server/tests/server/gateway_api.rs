@@ -57,7 +57,7 @@ async fn objects_get_defaults_and_mistakes_are_refused_with_their_paths() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(dir.path()).await;
     let client = admin(&server);
-    let cases: Value = serde_yaml::from_str(include_str!("gateway_api.yaml")).unwrap();
+    let cases: Value = dhow_yaml::from_str(include_str!("gateway_api.yaml")).unwrap();
     for case in cases.as_array().unwrap() {
         let (code, answer) = dry_run(&client, meta::text(case, "kind"), case["spec"].clone()).await;
         match case["refused"].as_str() {

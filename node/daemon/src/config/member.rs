@@ -67,7 +67,7 @@ impl TokenSource {
         match self {
             Self::None => Ok(None),
             Self::Text(token) => Ok(Some(token.clone())),
-            Self::File(path) => match std::fs::read_to_string(path) {
+            Self::File(path) => match dhow_files::read_user_text(path) {
                 Ok(token) => Ok(Some(token)),
                 Err(source) => Err(NodeError::TokenFile { path: path.clone(), source }),
             },

@@ -116,7 +116,7 @@ fn certificate_in(file: &Path) -> anyhow::Result<String> {
     const BEGIN: &str = "-----BEGIN CERTIFICATE-----";
     const END: &str = "-----END CERTIFICATE-----";
     let what = || format!("reading a PEM certificate or a kubeconfig from `{}`", file.display());
-    let mut text = std::fs::read_to_string(file).with_context(what)?;
+    let mut text = dhow_files::read_user_text(file).with_context(what)?;
     // The kubeconfig's parser would quote a private key in its error.
     if !text.contains("-----BEGIN ") {
         text = Config::from_kubeconfig(file).with_context(what)?.identity.map(|it| it.cert_pem).unwrap_or_default();

@@ -285,7 +285,7 @@ impl Loop<'_> {
         let mut ports = host_ports::in_objects(objects);
         ports.extend(self.more_host_ports.iter().copied().map(HostPort::plain));
         for component in &self.project.components {
-            let manifest = std::fs::read_to_string(component.directory.join("spin.toml")).unwrap_or_default();
+            let manifest = dhow_files::read_user_text(component.directory.join("spin.toml")).unwrap_or_default();
             let lines = manifest.lines().filter(|line| !line.trim_start().starts_with('#'));
             ports.extend(lines.flat_map(host_ports::in_text));
         }

@@ -118,8 +118,8 @@ async fn pull(args: &Args, global: &Global) -> anyhow::Result<Vec<Found>> {
     let registries = args.registry_config.as_deref().map(Registries::load).transpose()?.unwrap_or_default();
     let mut secrets = Keyring::default();
     if let Some(path) = &args.auth_file {
-        let text = std::fs::read(path).with_context(|| format!("reading `{}`", path.display()))?;
-        secrets.add_config_json(&text).with_context(|| format!("`{}`", path.display()))?;
+        let text = dhow_files::read_user_text(path).with_context(|| format!("reading `{}`", path.display()))?;
+        secrets.add_config_json(text.as_bytes()).with_context(|| format!("`{}`", path.display()))?;
     }
     let dir = tempfile::tempdir().context("creating a directory for the image")?;
     let sources = Sources {

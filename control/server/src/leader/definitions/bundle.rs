@@ -84,7 +84,7 @@ impl Bundle {
         let mut definitions = Vec::new();
         let mut parts = Parts::default();
         for text in self.files {
-            let file: File = serde_yaml::from_str(text).expect("a built-in file is valid");
+            let file: File = dhow_yaml::from_str(text).expect("a built-in file is valid");
             definitions.extend(file.definitions);
             for (name, part) in file.parts {
                 assert!(!parts.0.contains_key(&name), "two built-in files define `{name}`");

@@ -190,8 +190,8 @@ impl Args {
             let node_labels = node_labels.into_iter().collect();
             return Ok(vec![Entry { device, name, site, node_labels, replace, restore }]);
         };
-        let text = std::fs::read_to_string(&file).with_context(|| format!("reading `{}`", file.display()))?;
-        let mut entries: Vec<Entry> = serde_yaml::from_str(text.trim_start_matches('\u{feff}')).with_context(|| {
+        let text = dhow_files::read_user_text(&file).with_context(|| format!("reading `{}`", file.display()))?;
+        let mut entries: Vec<Entry> = dhow_yaml::from_str(&text).with_context(|| {
             format!("`{}` is not a list such as `- {{device: sn17, name: till-1}}`", file.display())
         })?;
         ensure!(!entries.is_empty(), "`{}` lists no device", file.display());

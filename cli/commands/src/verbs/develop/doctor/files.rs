@@ -67,7 +67,7 @@ pub(super) fn manifests(project: &Project) -> anyhow::Result<BTreeMap<String, St
     for directory in project.manifest_directories() {
         let paths = directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
         for path in paths.filter(|path| is_manifest(path)) {
-            let text = std::fs::read_to_string(&path).with_context(|| format!("reading `{}`", path.display()))?;
+            let text = dhow_files::read_user_text(&path).with_context(|| format!("reading `{}`", path.display()))?;
             texts.insert(path.strip_prefix(&project.root)?.to_string_lossy().into_owned(), text);
         }
     }

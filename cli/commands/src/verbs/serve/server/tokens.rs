@@ -62,7 +62,7 @@ impl TokenArgs {
 
 fn read(file: &Path) -> anyhow::Result<String> {
     let reading = || format!("reading the token in `{}`", file.display());
-    let text = std::fs::read_to_string(file).with_context(reading)?;
+    let text = dhow_files::read_user_text(file).with_context(reading)?;
     text.parse::<PresetToken>().with_context(reading)?;
     Ok(text.trim().to_owned())
 }
