@@ -177,10 +177,6 @@
         kinds: [Deployment]
         effect: A rollout step waits until the new Pods listen, and rolls back if only their work fails.
         next: Give a readiness probe to a server that needs more than a minute to listen.
-    - if: A client that sends YAML with merge keys (`<<`) to the API, without converting it as `kubectl` does
-      note: >-
-        The API now applies the merged fields, which it dropped. Check them before the next write, because they can add
-        limits and replace Pods
     - if: A script that deletes or rewrites all ConfigMaps or Secrets of a namespace
       note: >-
         The API now refuses that for the [pinned objects](reference/waves.md#pinned-objects) of a DaemonSet with waves.
@@ -231,6 +227,33 @@
         Each node now [reads all its data once a day](reference/storage.md#the-scrub) to find damage; `--scrub-period`
         changes that. A snapshot that was taken and is no longer usable is now the warning `SnapshotUnavailable` in
         `dhow status`, instead of the error `SnapshotFailed`.
+
+  yaml:
+    - if: A client that sends YAML with merge keys (`<<`) to the API, without converting it as `kubectl` does
+      note: >-
+        The API now applies the merged fields, which it dropped. Check them before the next write, because they can add
+        limits and replace Pods
+    - if: >-
+        Such a client, and an unquoted key such as `y` or `on`, or in a string field an unquoted number that starts with
+        0 or contains `_`
+      note: The API now reads it as `kubectl` does, so the key becomes `true` and the value is a number. Quote it
+    - if: A manifest or Compose file with `{key:}`, an unquoted `[::1]`, or a dot in the name of an anchor
+      note: >-
+        `dhow` now refuses it, because `kubectl` refuses or misreads it. Write `{key: }`, quote the address, or rename
+        the anchor
+
+  servers:
+    - if: Registry settings for Docker Hub, or for a host that images spell in another letter case
+      note: >-
+        An entry now covers every spelling of its name, including Docker Hub's other host names and images without
+        `library/`. Its `signatureKeys` therefore apply to more images. Its login is now sent to Docker Hub, so check
+        it: a wrong password also fails the pulls of public images
+    - if: >-
+        `AWS_CA_BUNDLE` with backups to S3, or `OTEL_EXPORTER_OTLP_CERTIFICATE`
+      note: The variable was ignored, and its file now replaces the system's CAs. Check that it has the server's CA
+    - if: >-
+        `--authentication-config`
+      note: An edit of the file now takes effect without a restart
 
 "0.6":
   builds:
