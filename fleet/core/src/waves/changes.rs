@@ -5,6 +5,8 @@
 //! last replaced its Pod. `docs/internals/waves.md` has the invariants that follow.
 
 mod device;
+mod limit;
+mod repair;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +17,8 @@ use super::pods::{self, Health, Waiver};
 use super::record::UNTIMED;
 use super::{Activity, Controls, Decision, Member, Order, Phase, Progress, Record, Rollout, Settings, Status};
 pub use device::{Device, Layer, Turn};
+pub use limit::CHANGES_MAX;
 
-/// The changes that may be on trial or halted at once; more wait. So bad edits at any pace harm only a few Sites.
-pub const CHANGES_MAX: usize = 5;
 /// The objects that the status of a change names.
 const OBJECTS_MAX: usize = 3;
 /// The interval at which a rollout looks whether a node's trial for another one is over.
@@ -39,6 +40,8 @@ pub struct Fleet<'a> {
     pub choices: &'a [Choice],
     /// Returns the progress of a member's newest Pod, which is on trial in the rollout with this record.
     pub judge: &'a dyn Fn(usize, &Record) -> Progress,
+    /// Returns the keys that an edit of an object changes, by names that are the same for all devices.
+    pub keys: &'a dyn Fn(&str, &Edit) -> Vec<String>,
 }
 
 /// The facts about a node's Pods that changes need.
@@ -73,6 +76,8 @@ struct Round<'a> {
     status: Status,
     /// The choices of each node, if there are changes.
     choices: BTreeMap<&'a str, Vec<&'a Choice>>,
+    /// The keys that each change edits.
+    keys: BTreeMap<u64, BTreeSet<String>>,
     /// The members as the release has seen them.
     members: Vec<Member<'a>>,
     /// True if the release has completed, and works on more nodes than it fails on.
@@ -102,7 +107,7 @@ impl<'a> Round<'a> {
         for (id, (member, seen)) in fleet.release.members.iter().zip(fleet.seen).enumerate() {
             let Some(mut device) = stored.devices.get(member.name).cloned() else { continue };
             let is_taken = stored.record.started.contains_key(member.name) && member.progress != Progress::Outdated;
-            device.observe(seen, fleet.ledger, is_taken);
+            device.observe(seen, fleet.ledger, is_taken || member.progress == Progress::Exempt);
             if let Some(since) = device.unproven {
                 let is_healthy = member.is_online && (fleet.judge)(id, &Record::default()) == Progress::Updated;
                 let since = if since == UNTIMED && is_healthy { now } else { since };
@@ -120,7 +125,8 @@ impl<'a> Round<'a> {
         let failed_count = progress.clone().filter(|it| matches!(it, Progress::Failed(_))).count();
         let is_vouched_for =
             stored.record.is_stable() && progress.filter(|it| **it == Progress::Updated).count() > failed_count;
-        Self { now, fleet, status, choices, members: Vec::new(), is_vouched_for, orders: Vec::new(), wake: None }
+        let keys = limit::keys(fleet);
+        Self { now, fleet, status, choices, keys, members: Vec::new(), is_vouched_for, orders: Vec::new(), wake: None }
     }
 
     /// Puts edits in the place of the settings that the release has yet to bring to their nodes. Those for many nodes
@@ -232,11 +238,13 @@ impl<'a> Round<'a> {
             self.status.changes.insert(number, stored);
             return;
         }
+        self.forget_repaired(number, change, &mut stored.record);
         self.choose_first_wave(&mut stored.record, &members);
-        let has_room = !stored.record.waves.is_empty() || self.busy_count() < CHANGES_MAX;
+        let is_limited = stored.record.waves.is_empty() && !change.is_undo;
+        let wait = is_limited.then(|| self.check_limit(number, &members)).flatten();
         let name = format!("change {number}");
         let controls = Controls {
-            paused: !change.is_undo && (release.controls.paused || !has_room),
+            paused: !change.is_undo && (release.controls.paused || wait.is_some()),
             approved: change.is_approved.then(|| name.clone()),
             resumed: Some(attempt_name(number, &stored.record))
                 .filter(|it| release.controls.changes.resumed.contains(it)),
@@ -253,9 +261,10 @@ impl<'a> Round<'a> {
             ..*release
         };
         let Decision { mut status, orders, .. } = self.decide(&rollout, &stored.record);
-        if status.phase == Phase::Paused && !release.controls.paused {
-            status.message = format!("{CHANGES_MAX} other changes are on trial or have halted");
-            status.phase = if self.halted_count() < CHANGES_MAX { Phase::Waiting } else { Phase::Blocked };
+        self.watch_failed(number, &stored.record, &mut status);
+        if let Some((phase, message)) = wait.filter(|_| status.phase == Phase::Paused && !release.controls.paused) {
+            status.phase = phase;
+            status.message = message;
         } else if status.phase == Phase::Blocked {
             unblock(&mut status, &members);
         }
@@ -429,20 +438,6 @@ impl<'a> Round<'a> {
             let broken = members.iter().filter(|member| self.has_bad_settings(member.name));
             record.preferred = broken.take(CHANGES_MAX).map(Member::wave_name).collect();
         }
-    }
-
-    /// Counts the other changes that have nodes on trial, or have harmed some.
-    fn busy_count(&self) -> usize {
-        let is_on_trial = |it: &&Status| matches!(it.phase, Phase::Progressing | Phase::Observing);
-        let begun = self.status.changes.values().filter(|it| !it.objects.is_empty() && !it.record.waves.is_empty());
-        begun.filter(is_on_trial).count() + self.halted_count()
-    }
-
-    fn halted_count(&self) -> usize {
-        let changes = self.status.changes.values().filter(|it| !it.objects.is_empty());
-        changes
-            .filter(|it| it.phase == Phase::Halted || (it.phase == Phase::Blocked && !it.record.silent.is_empty()))
-            .count()
     }
 }
 

@@ -81,6 +81,8 @@ struct Shops {
     store: Store,
     backup: Option<(Store, Vec<Till>)>,
     defects: Defects,
+    /// The versions that change another key than all others do.
+    unrelated: BTreeSet<u32>,
     /// The last number of a template or a version.
     serial: u32,
     checks: Checks,
@@ -129,6 +131,7 @@ impl Shops {
             store: Store::new(originals),
             backup: None,
             defects: Defects::new(),
+            unrelated: BTreeSet::new(),
             serial: 0,
             checks: Checks::default(),
             keep_trace,

@@ -70,6 +70,15 @@ fn run(world: &mut World, events: &str) {
                 set["spec"]["minReadySeconds"] = 100.into();
             }),
             "correct" => world.edit("secrets", value, |secret| secret["data"]["key"] = "CCCC".into()),
+            "extend" => world.edit("secrets", value, |secret| secret["data"]["other"] = "DDDD".into()),
+            "retire" => world.delete("nodes", "", value, Propagation::Background),
+            "taint" => world.edit("nodes", value, |node| {
+                node["spec"]["taints"] = json!([{"key": "retired", "effect": "NoExecute"}]);
+            }),
+            "says" => {
+                let status = Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap();
+                assert!(status.changes.values().any(|change| change.message.contains(value)), "{events}: {status:?}");
+            }
             "revert" => world.edit("secrets", value, |secret| secret["data"]["key"] = "AAAA".into()),
             "runs" => {
                 let image = |node: &Tree| pod_on(world, meta::name(node))["spec"]["containers"][0]["image"].take();
@@ -271,7 +280,9 @@ fn a_release_and_the_settings_of_each_device_have_their_own_progress() {
         // An edit just before a release is no part of it.
         &[
             ("waves-approval=false edit=key.node.c1 image=v2 seconds=10", "node.a1* key* node.b1 node.c1+*"),
-            ("errors=c1 seconds=150 phase=Complete changes=Halted", "node.a1 key node.b1* node.c1+*"),
+            ("errors=c1 seconds=1 changes=Halted", "node.a1 key node.b1 node.c1+"),
+            // The release passes the halted change, which ends when its device works with the release.
+            ("seconds=150 phase=Complete changes=", "node.a1 key node.b1* node.c1+*"),
         ],
     ];
     for (seed, script) in (1..).zip(scripts) {
@@ -282,6 +293,57 @@ fn a_release_and_the_settings_of_each_device_have_their_own_progress() {
         let mut world = start(seed, set);
         run(&mut world, before);
         check(&mut world, script);
+    }
+}
+
+#[test]
+fn halted_changes_block_only_those_of_the_same_keys() {
+    let halted = ["Halted"; 5].join(",");
+    let scripts = [
+        format!("extend=key.node.c3 seconds=10 changes={halted},Blocked,Observing seconds=60 changes={halted},Blocked"),
+        // The correction of a broken device does not queue behind the blocked change.
+        "correct=key.node.a1 seconds=10 changes=Halted,Halted,Halted,Halted,Observing,Observing".to_owned(),
+        "resume seconds=100 changes=".to_owned(),
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        let mut world = start(seed, set(true));
+        run(&mut world, "add=key join=b2 join=c2 join=c3");
+        for node in ["a1", "a2", "b1", "b2", "c1", "c2", "c3"] {
+            run(&mut world, &format!("add=key.node.{node} seconds=60"));
+        }
+        for node in ["a1", "a2", "b1", "b2", "c1"] {
+            run(&mut world, &format!("edit=key.node.{node} seconds=10 crash={node}"));
+        }
+        run(&mut world, &format!("edit=key.node.c2 seconds=60 changes={halted},Blocked says=corrected"));
+        run(&mut world, &script);
+    }
+}
+
+#[test]
+fn a_halted_change_ends_when_its_device_is_repaired() {
+    let both = "edit=key.node.a1 edit=key.node.a2 seconds=10 crash=a1 seconds=60 changes=Halted";
+    let site = "join=b2 seconds=10 add=key.site.b seconds=10 crash=b1 seconds=60 changes=Halted";
+    let single = "edit=key.node.a1 seconds=10 crash=a1 seconds=60 changes=Halted";
+    let spread = "edit=key.node.a1 edit=key.node.c1 seconds=10 crash=a1 seconds=60 changes=Halted";
+    let scripts = [
+        (both, "correct=key.node.a1 seconds=120 changes="),
+        (both, "retire=a1 seconds=80 changes="),
+        (both, "swap=a1 seconds=120 changes="),
+        (site, "add=key.node.b1 seconds=120 changes="),
+        (site, "retire=b1 seconds=80 changes="),
+        (single, "taint=a1 seconds=80 changes="),
+        (single, "image=v2 seconds=200 changes="),
+        // A new Pod has to work for a pause.
+        (single, "evict=a1 seconds=15 changes=Halted seconds=40 changes="),
+        (single, "evict=a1 seconds=15 errors=a1 seconds=80 changes=Halted"),
+        // The other edits are probably as bad.
+        (spread, "correct=key.node.a1 seconds=80 changes=Halted says=repaired resume seconds=80 changes="),
+    ];
+    for (seed, (failure, repair)) in (1..).zip(scripts) {
+        let mut world = start(seed, set(true));
+        run(&mut world, "add=key.node.a1 add=key.node.a2 add=key.node.c1 add=key seconds=60 phase=Complete");
+        run(&mut world, failure);
+        run(&mut world, repair);
     }
 }
 

@@ -41,7 +41,7 @@ fn happen(world: &mut World, event: &str) {
 #[test]
 fn a_revision_keeps_its_digests() {
     // Events, the pins of the nodes a1, a2, b1 and c1, and the start of the warning.
-    let scripts: [&[(&str, &str, &str)]; 8] = [
+    let scripts: [&[(&str, &str, &str)]; 9] = [
         &[
             ("push=v2/2 image=v2", "22--", ""),
             ("push=v2/3 seconds=40", "2222", "The tag v2 now names sha256:333333333333, but Pods keep sha256:2222"),
@@ -58,8 +58,16 @@ fn a_revision_keeps_its_digests() {
         &[("push=v2/2 image=v2", "22--", ""), ("crash=a1 undo", "----", ""), ("push=v2/3 image=v2", "33--", "")],
         &[
             ("push=v2/2 image=v2", "22--", ""),
+            ("crash=a1 off=a2 undo", "-2--", ""),
+            ("push=v2/3 image=v2 on=a2", "33--", ""),
+        ],
+        // The abandoned image neither holds the fixed one back, nor stays on a node that returns late.
+        &[
+            ("push=v2/2 image=v2", "22--", ""),
             ("crash=a1 off=a2 seconds=60 undo", "-2--", ""),
-            ("push=v2/3 image=v2 evict=a1", "32--", ""),
+            ("push=v2/3 image=v2", "32--", ""),
+            ("seconds=100", "3233", ""),
+            ("on=a2", "3333", ""),
         ],
         // Another registry, which only nodes can ask.
         &[

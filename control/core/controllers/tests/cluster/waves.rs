@@ -518,6 +518,13 @@ fn pods_that_never_get_ready_stay_in_the_first_wave() {
     assert!(world.events("RolloutHalted").iter().any(|it| it.contains("a1: it did not become ready within 30s")));
 }
 
+#[test]
+fn a_lost_node_is_reported_while_others_wait_for_their_update() {
+    let script =
+        [("waves-timeout=30m image=bad", "Progressing bad v1 v1 v1"), ("off=a1 seconds=200", "Blocked bad v1 v1 v1")];
+    check(&mut tills(1, &json!({"maxUnavailable": 1})), SET, &script, images);
+}
+
 /// The requested patch version of a node, in parentheses if it may not switch.
 fn requested(_: &World, node: &Tree) -> String {
     match request(node) {

@@ -91,7 +91,8 @@ fn stopped_settings(rollout: &Rollout) -> Option<Problem> {
         Phase::Blocked => Problem::warning("SettingsBlocked", format!("The change of {target} cannot continue")),
         _ => return None,
     };
-    let mut next = "Correct the settings. The release is not affected.".to_owned();
+    let remedy = if rollout.phase == Phase::Halted { "Correct the settings" } else { "Remove the cause" };
+    let mut next = format!("{remedy}. The release is not affected.");
     for (command, purpose) in [("undo", "bring the earlier settings back"), ("resume", "continue anyway")] {
         if rollout.commands.contains(&command) {
             next += &format!(" To {purpose}, run `dhow fleet {command} {name}`.");

@@ -20,7 +20,7 @@ pub struct Device {
     /// Set if a change has replaced its Pod, and no release has since.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last: Option<Turn>,
-    /// Set until it has been healthy with its settings for a whole pause, to the start of that pause.
+    /// Set until it has been healthy for a whole pause since its last edit or failure, to the start of that pause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unproven: Option<Time>,
 }
@@ -73,7 +73,7 @@ impl Device {
     }
 
     /// Takes note of its Pod, and withdraws an offer that has had no effect yet. `is_taken` is true if the release has
-    /// begun to replace the Pod.
+    /// begun to replace the Pod, or wants none on the node.
     pub(super) fn observe(&mut self, seen: &Seen<'_>, ledger: &Ledger, is_taken: bool) {
         let has_pod = seen.faults.is_some();
         match &self.offer {

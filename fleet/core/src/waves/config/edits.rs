@@ -8,6 +8,7 @@ use dhow_types::Time;
 use serde::{Deserialize, Serialize};
 
 use super::{Choice, Input, Ledger, Pending, Pins, version_of};
+use crate::waves::Phase;
 use crate::waves::changes::{Device, Layer, attempt_name};
 
 /// Edits that never pause for [`SETTLE_MS`](super::SETTLE_MS) become a change after this time.
@@ -200,12 +201,17 @@ impl Ledger {
         }
     }
 
-    /// Makes one change of those that wait, if there are many. They then share a first wave.
+    /// Makes one change of those that wait, if there are many. They then share a first wave. Blocked ones are not
+    /// joined with the others, which they would block too.
     fn join_untried(&mut self, input: &Input<'_>) {
         let untried = self.changes.iter().filter(|(number, change)| !change.is_undo && !has_begun(input, **number));
         let untried: Vec<u64> = untried.filter(|(_, it)| !it.edits.is_empty()).map(|(number, _)| *number).collect();
         if untried.len() >= UNTRIED_MAX {
-            let changes: Vec<Change> = untried.iter().filter_map(|number| self.changes.remove(number)).collect();
+            let is_blocked =
+                |number: &u64| input.status.changes.get(number).is_some_and(|it| it.phase == Phase::Blocked);
+            let (blocked, others): (Vec<u64>, Vec<u64>) = untried.into_iter().partition(is_blocked);
+            let joined = if blocked.len() > others.len() { blocked } else { others };
+            let changes: Vec<Change> = joined.iter().filter_map(|number| self.changes.remove(number)).collect();
             let is_approved = changes.iter().all(|change| change.is_approved);
             let is_earlier = changes.iter().any(|change| change.is_earlier);
             let edits = changes.into_iter().flat_map(|change| change.edits).collect();
@@ -242,4 +248,36 @@ fn users<'a>(input: &Input<'a>, wanted: &Pins, edits: &Edits) -> (BTreeSet<&'a S
         named.extend(objects);
     }
     (named, lacking)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::waves::{Requests, Status};
+
+    #[test]
+    fn blocked_changes_are_not_joined_with_others() {
+        for (blocked_count, expected) in [(0, vec![50]), (2, vec![1, 1, 48]), (49, vec![1, 49])] {
+            let mut ledger = Ledger::default();
+            let mut status = Status::default();
+            for number in 1..=UNTRIED_MAX as u64 {
+                let edit = Edit { from: "old".to_owned(), to: "new".to_owned() };
+                ledger.open(Change { edits: [(number.to_string(), edit)].into(), ..Change::default() });
+                let phase = if number <= blocked_count { Phase::Blocked } else { Phase::Waiting };
+                status.changes.insert(number, Status { phase, ..Status::default() });
+            }
+            ledger.join_untried(&Input {
+                template: "",
+                status: &status,
+                is_undone: false,
+                choices: &BTreeMap::new(),
+                originals: &BTreeMap::new(),
+                in_use: &BTreeSet::new(),
+                kept: &BTreeSet::new(),
+                requests: &Requests::default(),
+                withheld: &BTreeSet::new(),
+            });
+            assert_eq!(Vec::from_iter(ledger.changes.values().map(|change| change.edits.len())), expected);
+        }
+    }
 }

@@ -80,7 +80,9 @@ fn paused(round: &mut Round<'_>) -> Stop {
 
 fn updating(round: &mut Round<'_>) -> Stop {
     let is_updating = |node: &Node<'_>| round.is_pending(node) && round.record.started.contains_key(node.member.name);
-    let names = round.names(is_updating)?;
+    // A silent node keeps the outdated ones from updating, so they must not hide it.
+    let is_silenced = round.is_silenced();
+    let names = round.names(|node| is_updating(node) && !(is_silenced && node.is_outdated()))?;
     let problem = round.nodes.iter().find_map(|node| round.problem(node));
     let problem = problem.map(|workload| format!("; {workload} is not healthy")).unwrap_or_default();
     Some((Phase::Progressing, format!("updating {names}{problem}")))

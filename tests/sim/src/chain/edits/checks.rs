@@ -180,6 +180,7 @@ impl Shops {
             return Err(format!("Progress: the good release does not finish: {status:?}"));
         }
         self.report.completions += usize::from(is_good);
+        // The random edits all change the same key.
         let halted_count = status.changes.values().filter(|change| change.phase == Phase::Halted).count();
         let singles = self.checks.edits.iter().filter(|_| halted_count < CHANGES_MAX);
         for (id, version) in singles.filter(|edit| edit.versions.len() == 1).map(|edit| edit.versions[0]) {
@@ -197,10 +198,17 @@ impl Shops {
         Ok(())
     }
 
+    pub(super) fn has_halted_change(&self) -> bool {
+        self.store.status.changes.values().any(|change| change.phase == Phase::Halted)
+    }
+
     /// Checks that good settings for all tills leave nothing behind.
     pub(super) fn check_repair(&self) -> Result<(), String> {
         let has_settings =
             |till: &Till| till.content().is_some_and(|it| it.settings == self.store.originals[&till.objects()[0]]);
+        if self.has_halted_change() && !self.checks.is_restored {
+            return Err(format!("Separate devices: a change stays halted after the repair: {:?}", self.store));
+        }
         match self.has_finished_release() && self.tills.iter().all(has_settings) {
             false if !self.checks.is_restored => Err(format!("Progress: the repair does not finish: {:?}", self.store)),
             _ => Ok(()),

@@ -264,6 +264,10 @@ impl Shops {
             ledger: &self.store.ledger,
             choices,
             judge: &|id, record| self.judge(&self.tills[id], record),
+            keys: &|_, edit| {
+                let is_unrelated = self.unrelated.iter().any(|version| edit.to == format!("v{version}"));
+                vec![if is_unrelated { "printer" } else { "prices" }.to_owned()]
+            },
         };
         changes::plan(self.now, &fleet, stored)
     }

@@ -5,12 +5,13 @@
 use super::till::Till;
 use super::{EDIT_GAP_MS, SITES, Shops};
 use crate::chain::pick;
+use dhow_fleet::waves::changes::CHANGES_MAX;
 use dhow_fleet::waves::{Operation, Phase};
 use std::collections::BTreeSet;
 
 type Story = fn(&mut Shops) -> Result<(), String>;
 
-const STORIES: [Story; 4] = [late_fault, earlier_edit, corrected_release, undone_edit];
+const STORIES: [Story; 6] = [late_fault, earlier_edit, corrected_release, undone_edit, slow_script, repaired_till];
 
 impl Shops {
     pub(super) fn run_story(&mut self) -> Result<(), String> {
@@ -31,6 +32,19 @@ impl Shops {
 
     fn edit_all(&mut self, is_bad: bool) {
         self.edit(&(0..self.tills.len()).map(|id| (id, is_bad)).collect::<Vec<_>>());
+    }
+
+    /// Adds tills to the first Site, and returns their indexes.
+    fn add_tills(&mut self, count: usize) -> Result<Vec<usize>, String> {
+        let first = self.tills.len();
+        self.tills.extend((2..).take(count).map(|number| Till::new(SITES[0], number)));
+        self.pass(EDIT_GAP_MS)?;
+        Ok((first..self.tills.len()).collect())
+    }
+
+    fn has_own_settings(&self, id: usize) -> bool {
+        let till = &self.tills[id];
+        till.content().is_some_and(|it| it.settings == self.store.originals[&till.objects()[0]])
     }
 
     fn expect(&self, holds: bool, what: &str) -> Result<(), String> {
@@ -107,4 +121,45 @@ fn undone_edit(shops: &mut Shops) -> Result<(), String> {
     let is_undone = |till: &Till| till.content().is_some_and(|it| it.settings == 0);
     shops.expect(shops.tills.iter().all(is_undone), "Lasting undo: a release brings undone settings back")?;
     shops.expect(shops.has_finished_release(), "Progress: the release after an undo does not finish")
+}
+
+/// A script gives bad settings to one till after another. Then another key of a healthy till is edited.
+fn slow_script(shops: &mut Shops) -> Result<(), String> {
+    shops.add_tills(CHANGES_MAX)?;
+    for id in 1..=CHANGES_MAX + 2 {
+        shops.edit(&[(id, true)]);
+        let gap_ms = EDIT_GAP_MS + shops.rng.below(2 * shops.settings.pause_ms);
+        shops.pass(gap_ms)?;
+    }
+    shops.wait()?;
+    let harmed = shops.checks.started.iter().filter(|(_, it)| shops.defects.contains_key(&it.settings));
+    shops.expect(harmed.count() == CHANGES_MAX, "Small first wave: a slow script passes the limit")?;
+    shops.edit(&[(0, false)]);
+    shops.unrelated.insert(shops.serial);
+    shops.wait()?;
+    shops.expect(shops.has_own_settings(0), "Separate devices: halted changes block an unrelated one")?;
+    shops.edit(&[(1, false)]);
+    shops.wait()?;
+    shops.expect(shops.has_own_settings(1), "Separate devices: halted changes block a correction")
+}
+
+/// A change fails on the last of its tills, which is then corrected, removed or replaced.
+fn repaired_till(shops: &mut Shops) -> Result<(), String> {
+    let count = pick(&mut shops.rng, &[1, 2, 3]);
+    let ids = shops.add_tills(count)?;
+    let last = shops.tills.len() - 1;
+    shops.edit(&ids.into_iter().map(|id| (id, id == last)).collect::<Vec<_>>());
+    shops.wait()?;
+    shops.expect(shops.has_halted_change(), "Own faults: a bad change does not halt")?;
+    match shops.rng.below(3) {
+        0 => shops.edit(&[(last, false)]),
+        1 => shops.tills.truncate(last),
+        // The defect was that of the machine.
+        _ => {
+            shops.defects.clear();
+            shops.tills[last].replace(shops.now);
+        }
+    }
+    shops.wait()?;
+    shops.expect(shops.store.status.changes.is_empty(), "Separate devices: a change outlasts the repair of its till")
 }

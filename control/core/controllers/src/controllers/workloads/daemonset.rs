@@ -288,7 +288,9 @@ impl<'a> Round<'a> {
                 chooser.gives(node, mark.as_deref())
                     || (record.stable() == Some(name) && chooser.is_outdated(pod, node))
             });
-            if mark.is_some() || found.is_some() {
+            if self.has_abandoned_image(pod) {
+                self.revisions.insert(uid, String::new());
+            } else if mark.is_some() || found.is_some() {
                 self.revisions.insert(uid, found.map(|(name, _)| (*name).to_owned()).unwrap_or_default());
             }
         }

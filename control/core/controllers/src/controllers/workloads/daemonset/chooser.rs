@@ -47,6 +47,11 @@ impl<'a> Name<'a> {
         format!("{}/{}/{}", self.resource, self.stem, self.owner)
     }
 
+    /// Returns the name of one of its keys, which is the same for all nodes and Sites.
+    pub(super) fn key_id(self, key: &str) -> String {
+        format!("{}/{}/{key}", self.resource, self.stem)
+    }
+
     pub(super) fn of(id: &'a str) -> Self {
         let mut parts = id.split('/');
         let [resource, stem, owner] = [(); 3].map(|()| parts.next().unwrap_or_default());

@@ -15,7 +15,7 @@ use crate::views::{
 use dhow_api::kinds::per_device;
 use dhow_api::references::{self, RESOURCES};
 use dhow_api::{Tree, meta};
-use dhow_fleet::waves::config::{COPY_OF, Choice, Input, LEDGER_OF, Ledger, Next, Original, Pins, template_of};
+use dhow_fleet::waves::config::{COPY_OF, Choice, Edit, Input, LEDGER_OF, Ledger, Next, Original, Pins, template_of};
 use dhow_fleet::waves::{Requests, Status, UNDONE};
 use dhow_state::Key;
 use serde_json::json;
@@ -150,6 +150,19 @@ impl<'a> Round<'a> {
 
     fn original(&self, name: Name<'_>) -> Option<&'a Content> {
         content(self.ctx.cache, &name.key(self.set))
+    }
+
+    /// Returns the keys whose values an edit changes. Edits without any share an empty key.
+    pub(super) fn edited_keys(&self, name: Name<'_>, edit: &Edit) -> Vec<String> {
+        let copy = |version: &str| name.copy(self.ctx.cache, self.set, version);
+        let old = copy(&edit.from).map(|it| it.object.tree()).unwrap_or_default();
+        let new = copy(&edit.to).or_else(|| self.original(name)).map(|it| it.object.tree()).unwrap_or_default();
+        let mut keys = Vec::new();
+        for field in Content::FIELDS {
+            let all = [&old, &new].into_iter().filter_map(|it| it[field].as_object()).flat_map(|it| it.keys());
+            keys.extend(all.filter(|key| old[field].get(*key) != new[field].get(*key)).map(|key| name.key_id(key)));
+        }
+        if keys.is_empty() { vec![name.key_id("")] } else { keys }
     }
 
     /// Adds the revisions from before the ledger. Those of 0.5 own their copies, which end in the template's hash.
@@ -332,12 +345,12 @@ impl<'a> Round<'a> {
             match (self.original(name), copy) {
                 (None, copy) => copy.filter(|copy| !copy.is_empty).map(|copy| {
                     format!(
-                        "{name} was deleted, but Pods still get its copy {}. Create it again, or roll out a template \
-                         that does not need it.",
+                        "{name} was deleted, but Pods still get its pinned object {}. Create it again, or roll \
+                         out a template that does not need it.",
                         copy.object.key.name
                     )
                 }),
-                (_, None) => Some(format!("{name} has no copy, so its changes skip the waves. Check the namespace's quota.")),
+                (_, None) => Some(format!("{name} is not pinned, so its changes skip the waves. Check the namespace's quota.")),
                 (Some(Content { object, .. }), _) => oldest.contains(&(&*object.key.resource, object.key.name.to_string())).then(|| {
                     format!("Pods use {name} itself, so its changes skip the waves. Replace them with `dhow rollout restart`.")
                 }),

@@ -3,7 +3,7 @@
 //! A ControllerRevision records the digests of its template, and each Pod repeats them for its agent. A Pod's spec keeps
 //! the tag: a changed image would restart its container, and earlier agents would not find it in their caches offline.
 
-use super::{BURST_MAX, Round, prefetch};
+use super::{BURST_MAX, Round, prefetch, template};
 use crate::controllers::workloads::history::History;
 use crate::io::Write;
 use crate::plan::Plan;
@@ -70,6 +70,13 @@ impl<'a> Round<'a> {
             pinned.insert(hash, TemplateImages { names, pins });
         }
         Pinned(pinned)
+    }
+
+    /// Returns whether a Pod is left from an earlier rollout of the present template, which pinned another digest.
+    pub(super) fn has_abandoned_image(&self, pod: &Pod) -> bool {
+        pod.label(REVISION_HASH) == Some(self.hash)
+            && pod.label(template::GENERATION.0) != self.generation.as_deref()
+            && self.pinned.has_new(self.hash, pod)
     }
 
     /// Chooses the digest of an image that its revision has not pinned yet: what most Pods run, or else what the tag names.

@@ -11,7 +11,7 @@ use crate::waves::{POLL_MS, activity, is_held, is_unhealthy, is_waiting, report_
 use dhow_api::site::PREFETCH;
 use dhow_api::{Tree, meta};
 use dhow_fleet::waves::changes::{self, Fleet, Seen};
-use dhow_fleet::waves::config::Ledger;
+use dhow_fleet::waves::config::{Edit, Ledger};
 use dhow_fleet::waves::pods::{self, Health, Waiver};
 use dhow_fleet::waves::{
     self, Activity, Controls, Decision, Member, Order, Progress, Record, Rollout, Settings, Status,
@@ -196,8 +196,10 @@ impl Round<'_> {
         let seen: Vec<Seen<'_>> = self.spots.iter().map(|spot| self.see(spot, status, choosers)).collect();
         let empty = Ledger::default();
         let ledger = choosers.ledger.unwrap_or(&empty);
+        let keys = |object: &str, edit: &Edit| self.edited_keys(Name::of(object), edit);
+        let choices = &choosers.choices;
         let fleet =
-            Fleet { release, unaffected: &unaffected, seen: &seen, ledger, choices: &choosers.choices, judge: &judge };
+            Fleet { release, unaffected: &unaffected, seen: &seen, ledger, choices, judge: &judge, keys: &keys };
         let mut decision = changes::plan(self.ctx.now, &fleet, status);
         let is_changing = decision.status.changes.values().any(|change| change.phase.is_under_way());
         let is_in_flux = |it: &Member<'_>| {
