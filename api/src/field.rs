@@ -85,6 +85,8 @@ pub enum FaultKind {
     NotFound,
     /// The value is of another type.
     TypeInvalid,
+    /// The value is no regular expression. Clients see it as [`FaultKind::Invalid`].
+    InvalidPattern,
 }
 
 impl FaultKind {
@@ -92,7 +94,7 @@ impl FaultKind {
     pub fn reason(self) -> &'static str {
         match self {
             FaultKind::Required => "FieldValueRequired",
-            FaultKind::Invalid => "FieldValueInvalid",
+            FaultKind::Invalid | FaultKind::InvalidPattern => "FieldValueInvalid",
             FaultKind::NotSupported => "FieldValueNotSupported",
             FaultKind::TooLong => "FieldValueTooLong",
             FaultKind::TooMany => "FieldValueTooMany",
@@ -106,7 +108,7 @@ impl FaultKind {
     fn words(self) -> &'static str {
         match self {
             FaultKind::Required => "Required value",
-            FaultKind::Invalid | FaultKind::TypeInvalid => "Invalid value",
+            FaultKind::Invalid | FaultKind::TypeInvalid | FaultKind::InvalidPattern => "Invalid value",
             FaultKind::NotSupported => "Unsupported value",
             FaultKind::TooLong => "Too long",
             FaultKind::TooMany => "Too many",

@@ -18,6 +18,7 @@
 
 pub mod apply;
 pub mod bucket;
+mod compat;
 pub mod cron;
 pub mod decode;
 pub mod discovery;

@@ -4,8 +4,8 @@
 
 use serde_json::{Map, json};
 
-use crate::Tree;
 use crate::field::{Fault, Faults, quote};
+use crate::{Tree, compat, meta};
 
 /// How many faults one answer names; a list of a million empty containers has two million.
 const NAMED_FAULTS_MAX: usize = 100;
@@ -103,6 +103,43 @@ impl Reason {
             Reason::InternalError => "InternalError",
             Reason::Expired => "Expired",
             Reason::ServiceUnavailable => "ServiceUnavailable",
+        }
+    }
+}
+
+/// A cause that Dhow adds to a `Status` where the code and the [`Reason`] do not tell a client what to do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CauseReason {
+    /// 403: the request had no credential.
+    Anonymous,
+    /// 401: a user's certificate is revoked.
+    CertificateRevoked,
+    /// 503: the request needs a node that has no connection to any control node.
+    NodeNotConnected,
+    /// 503: a node has answered, and lacks the data of a snapshot.
+    SnapshotMissing,
+    /// 503: the control node is a witness.
+    Witness,
+}
+
+impl CauseReason {
+    const ALL: [Self; 5] =
+        [Self::Anonymous, Self::CertificateRevoked, Self::NodeNotConnected, Self::SnapshotMissing, Self::Witness];
+
+    /// Reads the cause from the `Status` of a failed request.
+    pub fn of_status(status: &Tree) -> Option<Self> {
+        let causes = meta::list(status, "details.causes");
+        let given = Self::ALL.into_iter().find(|own| causes.iter().any(|cause| cause["reason"] == own.as_str()));
+        given.or_else(|| compat::status::cause(meta::text(status, "message")))
+    }
+
+    fn as_str(self) -> &'static str {
+        match self {
+            Self::Anonymous => "Anonymous",
+            Self::CertificateRevoked => "CertificateRevoked",
+            Self::NodeNotConnected => "NodeNotConnected",
+            Self::SnapshotMissing => "SnapshotMissing",
+            Self::Witness => "Witness",
         }
     }
 }
@@ -212,6 +249,18 @@ impl ApiError {
     pub fn with_details(mut self, details: Details) -> ApiError {
         self.details = Some(Box::new(details));
         self
+    }
+
+    /// The same error with one more cause.
+    pub fn with_cause(mut self, reason: CauseReason) -> ApiError {
+        let cause = Cause { reason: reason.as_str().to_owned(), ..Cause::default() };
+        self.details.get_or_insert_default().causes.push(cause);
+        self
+    }
+
+    /// Whether this cause was added.
+    pub fn has_cause(&self, reason: CauseReason) -> bool {
+        self.details.iter().flat_map(|details| &details.causes).any(|cause| cause.reason == reason.as_str())
     }
 
     /// 404: no object of that name. `resource` is like `deployments.apps`.
@@ -492,6 +541,30 @@ mod tests {
         let details = Details { uid: "5e".to_owned(), ..Details::of("foos.ex.io", "b2") };
         let text = r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success","details":{"name":"b2","group":"ex.io","kind":"foos","uid":"5e"}}"#;
         assert_eq!(success(&details).to_string(), text);
+    }
+
+    #[test]
+    fn a_cause_is_read_whatever_the_message_says() {
+        for cause in CauseReason::ALL {
+            let error = ApiError::unavailable("this control node is a witness").with_cause(cause);
+            assert!(error.has_cause(cause));
+            assert_eq!(error.retry_after_seconds(), Some(1));
+            assert_eq!(CauseReason::of_status(&error.to_tree()), Some(cause));
+        }
+    }
+
+    #[test]
+    fn the_messages_of_earlier_releases_have_their_causes() {
+        for (message, expected) in [
+            (r#"forbidden: User "system:anonymous" cannot get path "/api""#, Some(CauseReason::Anonymous)),
+            ("this certificate is revoked: ask an administrator for a new one", Some(CauseReason::CertificateRevoked)),
+            ("this certificate belongs to a witness that was removed, or", Some(CauseReason::CertificateRevoked)),
+            ("node m2 is not connected to the control plane", Some(CauseReason::NodeNotConnected)),
+            ("this control node is a witness and stores no objects", Some(CauseReason::Witness)),
+            ("there is no leader", None),
+        ] {
+            assert_eq!(CauseReason::of_status(&json!({"message": message})), expected, "{message}");
+        }
     }
 
     #[test]

@@ -97,6 +97,11 @@ impl ClientError {
         }
     }
 
+    /// The whole `Status` object, if the server answered with one.
+    pub fn status_object(&self) -> Option<&Tree> {
+        self.status()?.tree.as_ref()
+    }
+
     /// Whether the server answered with this code.
     pub fn is(&self, code: u16) -> bool {
         self.status().is_some_and(|status| status.code == code)

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, escape, resource_path};
 use dhow_gate::Query;
+use dhow_health::phrase::{Phrase, split_backtrace};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use serde_json::json;
@@ -17,8 +18,6 @@ const UPLOAD_BYTES_MAX: usize = 256 << 20;
 /// Maximum images whose descriptions are kept. The oldest is dropped first.
 const DESCRIPTIONS_MAX: usize = 64;
 const PULL_TIMEOUT: Duration = Duration::from_secs(60);
-/// The line after which a termination message has the frames of a trap.
-const BACKTRACE: &str = "\nwasm backtrace:\n";
 
 /// Access to images. The command line provides it, so the dashboard treats a program exactly as `dhow inspect` and
 /// `dhow run` do. Errors are messages for the user.
@@ -110,8 +109,8 @@ fn compile_state(status: &Tree, events: &[Tree]) -> Tree {
         ["state.running", "state.terminated", "lastState.terminated"].iter().any(|at| meta::at(status, at).is_some());
     let state = match meta::text(waiting, "reason") {
         "CreateContainerError" => "failed",
-        _ if message.starts_with("Compiling image") => "compiling",
-        _ if message.contains("queued for compiling") => "queued",
+        _ if Phrase::Compiling.begins(message) => "compiling",
+        _ if Phrase::CompileQueued.is_in(message) => "queued",
         _ if has_run => "compiled",
         _ => "unknown",
     };
@@ -134,14 +133,12 @@ async fn handler_failure(client: &Client, pod: &Tree, status: &Tree) -> Result<O
 fn last_failure(status: &Tree) -> Option<Tree> {
     let ends = ["state.terminated", "lastState.terminated"].into_iter().filter_map(|at| meta::at(status, at));
     let end = ends.into_iter().find(|end| meta::int(end, "exitCode") != Some(0))?;
-    let text = meta::text(end, "message");
-    let (message, frames) = text.split_once(BACKTRACE).unwrap_or((text, ""));
-    let without_number = |line| str::trim(line).split_once(": ").map_or(str::trim(line), |(_, frame)| frame);
+    let (message, frames) = split_backtrace(meta::text(end, "message"));
     Some(without_nulls(json!({
         "reason": meta::text(end, "reason"),
         "exitCode": end["exitCode"],
         "time": end["finishedAt"],
         "message": message,
-        "stack": frames.lines().map(without_number).collect::<Vec<_>>(),
+        "stack": frames,
     })))
 }

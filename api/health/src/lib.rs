@@ -6,6 +6,8 @@
 //! * [`code`]: whether a server waits for optimized code, or runs without it.
 //! * [`damage`]: whether a claim has a damaged file.
 //! * [`mqtt`]: which MQTT sessions a node has, and what becomes of them when their Pod goes.
+//! * [`phrase`]: the fixed parts of messages, where an object has no field for a cause.
+//! * [`proxy`]: the errors that the proxy produces itself.
 //! * [`pull`]: why an image cannot be pulled.
 //! * [`restore`]: what a restored cluster has yet to confirm or to get back.
 //! * [`start`]: how long a Pod may take to become ready.
@@ -17,8 +19,11 @@
 pub mod claim;
 pub mod clients;
 pub mod code;
+mod compat;
 pub mod damage;
 pub mod mqtt;
+pub mod phrase;
+pub mod proxy;
 pub mod pull;
 pub mod restore;
 pub mod start;

@@ -30,3 +30,12 @@ impl PullReason {
         found.unwrap_or((message, None))
     }
 }
+
+/// Returns the cause in the message of a container that waits for its image, without Kubernetes' prefix of a back-off
+/// and without the node's advice.
+pub fn cause(message: &str) -> (&str, Option<PullReason>) {
+    let failure = message.rsplit_once("ErrImagePull: ").map_or(message, |(_, failure)| failure);
+    let (failure, reason) = PullReason::detach(failure);
+    let cause = failure.split_once("; push a Wasm").map_or(failure, |(cause, _)| cause);
+    (cause, reason)
+}

@@ -1,6 +1,7 @@
 //! Decides whether a Pod that is not ready is still within the time that it may take to start.
 
 use crate::code;
+use crate::phrase::Phrase;
 use dhow_api::{Tree, meta};
 use dhow_types::Time;
 
@@ -10,8 +11,6 @@ pub const STEP_MS: u64 = 60_000;
 const INIT_MS: u64 = 300_000;
 /// The time that a stop can take beyond the Pod's grace period.
 const STOP_SLACK_MS: u64 = 10_000;
-/// Part of the message of a container that ended with its agent. Its exit code is the same as after a failed probe.
-const ENDED_WITH_AGENT: &str = "node agent was stopped";
 /// The reason of a container that ended with an agent that did not stop in order.
 pub const LOST: &str = "ContainerStatusUnknown";
 /// The reason of a Node's condition `Ready` after its agent has stopped in order. The next status replaces it.
@@ -61,7 +60,7 @@ pub fn has_outlasted_restarts(pod: &Tree) -> bool {
 
 /// Returns whether the `terminated` state of a container is due to the end of its agent.
 pub fn ended_with_agent(end: &Tree) -> bool {
-    end["reason"] == LOST || meta::text(end, "message").contains(ENDED_WITH_AGENT)
+    end["reason"] == LOST || Phrase::AgentStopped.is_in(meta::text(end, "message"))
 }
 
 /// The condition changes after a container's start only if the Pod was ready in between.

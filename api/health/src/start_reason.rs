@@ -1,5 +1,7 @@
 //! Why a container cannot start. Kubernetes has no field for that, so the node adds a tag to its message.
 
+use crate::compat;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartReason {
     /// The compiler reached its limit on memory or processor time.
@@ -17,15 +19,6 @@ const TAGS: [(StartReason, &str); 4] = [
     (StartReason::PortInUse, " (PortInUse)"),
 ];
 
-/// The phrases of releases up to 0.6, which add no tag. This list is final.
-const RELEASED: [(StartReason, &str); 5] = [
-    (StartReason::CompilerLimit, "the module needs more than"),
-    (StartReason::CompilerStarved, "too little is free of the"),
-    (StartReason::CompilerStarved, "too busy to compile"),
-    (StartReason::MissingImport, "has imports that no node provides"),
-    (StartReason::PortInUse, ": address in use"),
-];
-
 impl StartReason {
     pub fn attach(self, message: &str) -> String {
         TAGS.iter().filter(|row| row.0 == self).fold(message.to_owned(), |message, row| message + row.1)
@@ -35,7 +28,7 @@ impl StartReason {
     pub fn detach(message: &str) -> (String, Option<Self>) {
         match TAGS.iter().find(|(_, tag)| message.contains(tag)) {
             Some((reason, tag)) => (message.replace(tag, ""), Some(*reason)),
-            None => (message.to_owned(), RELEASED.iter().find(|row| message.contains(row.1)).map(|row| row.0)),
+            None => (message.to_owned(), compat::start_reason::of_message(message)),
         }
     }
 }

@@ -1,12 +1,11 @@
 //! The reasons for which a control node refuses a node's certificate, and the machines that it has refused.
 
 use super::request;
+use crate::compat::status::{NODE_REMOVED, node_refusal};
 use crate::status::{ApiError, Cause, Details, Reason};
 use crate::{Tree, meta};
 use serde::{Deserialize, Serialize};
 
-/// Agents up to 0.6 stop when they read this, and control nodes up to 0.6 give no other reason.
-const FINAL_WORDS: &str = "is revoked, because the node was removed:";
 const REJOIN: &str = "to rejoin, delete `identity` in the agent's data directory and start it with a new token";
 
 /// The reason for refusing a node's key. It is the cause in the `Status` of the response.
@@ -49,7 +48,7 @@ impl Refusal {
         }
         match meta::list(status, "details.causes").first() {
             Some(cause) => Self::deserialize(&cause["reason"]).ok(),
-            None => meta::text(status, "message").contains(FINAL_WORDS).then_some(Self::Removed),
+            None => node_refusal(meta::text(status, "message")),
         }
     }
 
@@ -61,8 +60,8 @@ impl Refusal {
     /// Returns the response to a request of this node.
     pub fn error(self, node: &str) -> ApiError {
         let why = match self {
-            Self::Removed => format!("{FINAL_WORDS} {REJOIN}"),
-            Self::Replaced => format!("{FINAL_WORDS} another machine has replaced it; {REJOIN}"),
+            Self::Removed => format!("{NODE_REMOVED} {REJOIN}"),
+            Self::Replaced => format!("{NODE_REMOVED} another machine has replaced it; {REJOIN}"),
             Self::Unknown => "has a key that the cluster does not know, as after a restore: see `dhow status`".into(),
         };
         let reason = serde_json::json!(self).as_str().unwrap_or_default().to_owned();

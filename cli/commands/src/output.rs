@@ -6,6 +6,7 @@
 //! that print without end stop themselves with [`unless_failed`].
 
 use crate::{escape, logging};
+use dhow_api::status::CauseReason;
 use dhow_client::{CertificateProblem, ClientError};
 use dhow_files::{Access, NewFile};
 use sha2::{Digest as _, Sha256};
@@ -150,6 +151,7 @@ pub(crate) fn usage_error(err: &clap::Error) {
 }
 
 fn hint(err: &ClientError) -> Option<&'static str> {
+    let cause = err.status_object().and_then(CauseReason::of_status);
     match err {
         ClientError::Connect { .. } => Some(match err.certificate_problem() {
             Some(CertificateProblem::OtherAuthority) => {
@@ -168,17 +170,17 @@ fn hint(err: &ClientError) -> Option<&'static str> {
         ClientError::Api(status) if status.code == 401 => Some(
             "the kubeconfig belongs to another cluster, or its certificate or token has expired: log in again, or set KUBECONFIG",
         ),
-        ClientError::Api(status) if status.code == 403 && status.message.contains("User \"system:anonymous\"") => {
+        ClientError::Api(status) if status.code == 403 && cause == Some(CauseReason::Anonymous) => {
             Some("the kubeconfig has neither a certificate nor a token for this server: set KUBECONFIG")
         }
         ClientError::Unanswered(_) => {
             Some("check the result with `dhow get`, or retry: `dhow apply` is always safe to repeat")
         }
-        ClientError::Api(status) if status.message.contains("is not connected to the control plane") => {
+        ClientError::Api(_) if cause == Some(CauseReason::NodeNotConnected) => {
             Some("the node's agent is stopped, or cannot reach a control node: see its log")
         }
         // A witness says itself whom to ask.
-        ClientError::Api(status) if status.code == 503 && !status.message.contains("is a witness") => {
+        ClientError::Api(status) if status.code == 503 && cause != Some(CauseReason::Witness) => {
             Some("a majority of the control nodes must be running and able to reach each other: see `dhow status`")
         }
         _ => None,

@@ -12,7 +12,7 @@ use crate::store::{CompletedWrite, Store};
 use crate::streams::liveness::{Liveness, PING_EVERY_MS};
 use crate::streams::{Streams, transfer};
 use dhow_api::kinds::{Kind, POD};
-use dhow_api::status::{ApiError, Reason};
+use dhow_api::status::{ApiError, CauseReason, Reason};
 use dhow_api::{Tree, meta};
 use dhow_controllers::{
     Answer, Config, Controllers, In, Out, Propagation, Question, Series, Write, WriteFault, WriteId,
@@ -67,7 +67,7 @@ pub(crate) struct Executor {
     pub(crate) aggregation: Arc<Aggregation>,
     pub(crate) metrics: Arc<Metrics>,
     /// Issues certificates for Ingresses.
-    pub(crate) authority: Option<Authority>,
+    pub(crate) authority: Option<Arc<Authority>>,
 }
 
 /// Runs the controllers whenever this member leads, until told to stop. When they cannot keep up with the changes, they
@@ -299,6 +299,7 @@ fn fault(error: ApiError) -> WriteFault {
         Reason::Invalid | Reason::BadRequest | Reason::Forbidden | Reason::RequestEntityTooLarge => {
             WriteFault::Invalid(error.message)
         }
+        _ if error.has_cause(CauseReason::SnapshotMissing) => WriteFault::SnapshotMissing(error.message),
         _ => WriteFault::Other(error.message),
     }
 }
@@ -321,8 +322,7 @@ async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, 
     match write {
         Write::Create { tree } => create(executor, &tree).await,
         Write::AfterTransfer { transfer, then } => {
-            let transferred = Box::pin(transfer::run(&executor.streams, *transfer)).await;
-            transferred.map_err(ApiError::unavailable)?;
+            Box::pin(transfer::run(&executor.streams, *transfer)).await?;
             Box::pin(carry_out(executor, *then)).await
         }
         Write::CreateLike { series, name } => {
@@ -358,7 +358,7 @@ async fn carry_out(executor: &Executor, write: Write) -> Result<CompletedWrite, 
         }
         // Seldom, and much larger than all others.
         Write::OrderCertificate { order } => {
-            Box::pin(acme::fulfill(&executor.admission, executor.authority.as_ref(), &order)).await
+            Box::pin(acme::fulfill(&executor.admission, executor.authority.as_deref(), &order)).await
         }
         Write::UpdateStatus { tree } => {
             let kind = &kind_of(executor, &tree)?;

@@ -96,6 +96,9 @@ pub enum ServerError {
     /// Certificates cannot be made or read.
     #[error("loading the cluster's certificates")]
     Pki(#[from] PkiError),
+    /// The administrator's certificate that a witness keeps is revoked.
+    #[error("{}", dhow_gate::keys::REVOKED_ADMINISTRATOR)]
+    Revoked,
     /// The API refused what the server itself needs.
     #[error("{0}")]
     Refused(String),

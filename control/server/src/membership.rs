@@ -31,7 +31,7 @@ use crate::error::{Rebuild, ServerError};
 use crate::pki::StoreKeys;
 use crate::pki::certs::Certs;
 use crate::store::Store;
-use dhow_api::status::ApiError;
+use dhow_api::status::{ApiError, CauseReason};
 use dhow_store::Failure;
 use links::Links;
 use member::{Member, MemberFile};
@@ -131,5 +131,6 @@ impl Membership {
             "this control node is a witness and stores no objects: use {}",
             others.join(" or ")
         ))
+        .with_cause(CauseReason::Witness)
     }
 }

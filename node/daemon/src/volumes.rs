@@ -13,6 +13,7 @@ use std::sync::Arc;
 
 use dhow_agent::volumes::{CREATED_ANNOTATION, FilePlan, MountPlan};
 use dhow_files::Found;
+use dhow_health::phrase::MissingData;
 use dhow_runtime_contract::Mount;
 use parking_lot::RwLock;
 
@@ -70,7 +71,8 @@ pub(crate) enum DiskError {
     BadName(String),
     /// A local volume that was created once is not on this machine's disk.
     #[error(
-        "the data of PersistentVolume `{0}` is missing on this node; restore its directory, or start empty with `kubectl annotate pv {0} {CREATED_ANNOTATION}-`"
+        "{missing}; restore its directory, or start empty with `kubectl annotate pv {0} {CREATED_ANNOTATION}-`",
+        missing = MissingData(.0)
     )]
     Lost(String),
     /// Another directory has taken the place of a local volume's.
@@ -80,7 +82,7 @@ pub(crate) enum DiskError {
     )]
     Replaced(String, PathBuf),
     /// The directory of a local volume has gone missing since the Pod was set up.
-    #[error("the data of PersistentVolume `{0}` is missing on this node; restore its directory, or delete the Pod")]
+    #[error("{missing}; restore its directory, or delete the Pod", missing = MissingData(.0))]
     Vanished(String),
     /// The node may not use the volume at present.
     #[error("this node does not hold the volume's current data; see the claim's conditions")]

@@ -9,6 +9,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use dhow_files::Access;
+use dhow_health::phrase::Phrase;
 use dhow_host::{Guest, HeldByHost, NodeOutOfMemory, OutOfMemory};
 use dhow_runtime_contract::Computation;
 use dhow_tasks::{Share, Shares};
@@ -89,7 +90,7 @@ fn push_backtrace(text: &mut String, frames: &[FrameInfo]) {
     if frames.is_empty() {
         return;
     }
-    text.push_str("\nwasm backtrace:");
+    text.push_str(&Phrase::Backtrace.to_string());
     let lines: Vec<String> = frames.iter().flat_map(lines_of).collect();
     for (number, line) in lines.iter().enumerate() {
         let next = format!("\n  {number}: {line}");

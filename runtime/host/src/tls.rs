@@ -149,6 +149,7 @@ fn latest(
     Ok(config)
 }
 
+#[expect(clippy::disallowed_methods, reason = "these are a guest's connections")]
 pub fn trusting(roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
     let mut config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
         .with_safe_default_protocol_versions()?
@@ -179,6 +180,17 @@ gVA=
         let certificate = CertificateDer::from_pem_slice(PEM.as_bytes()).unwrap();
         let error = rustls::server::ParsedCertificate::try_from(&certificate).err().unwrap();
         assert!(explain_tls(&io::Error::other(error)).contains("X.509 version 1"));
+    }
+
+    #[test]
+    fn alerts_about_the_client_certificate_are_explained() {
+        for (alert, expected) in [
+            (rustls::AlertDescription::CertificateRequired, "the server requires a client certificate"),
+            (rustls::AlertDescription::UnknownCA, "does not trust the CA of the client certificate"),
+        ] {
+            let explained = explain_tls(&io::Error::other(rustls::Error::AlertReceived(alert)));
+            assert!(explained.contains(expected), "{explained}");
+        }
     }
 
     #[tokio::test]

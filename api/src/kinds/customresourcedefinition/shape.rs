@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::field::{Fault, Faults, Path};
+use crate::field::{Fault, FaultKind, Faults, Path};
 use crate::regexp;
 use crate::{Tree, meta};
 
@@ -143,13 +143,10 @@ fn conditions(path: &Path<'_>, schema: &Tree, skips: Skips, faults: &mut Faults)
     if !pattern.is_empty()
         && let Err(why) = regexp::compile_for_schema(pattern)
     {
-        let words = format!("{BAD_PATTERN}: {why}");
-        faults.push(Fault::invalid(path.field("pattern"), pattern, words));
+        let words = format!("must be a valid regular expression, but isn't: {why}");
+        faults.push(Fault { kind: FaultKind::InvalidPattern, ..Fault::invalid(path.field("pattern"), pattern, words) });
     }
 }
-
-/// The start of the error message for a pattern that does not compile.
-pub(super) const BAD_PATTERN: &str = "must be a valid regular expression, but isn't";
 
 /// What a condition may not say: all that is not about values.
 const FORBIDDEN: &[(&str, &str)] = &[

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::json;
 
 use super::{paths, schema};
-use crate::field::{Fault, Faults, Path};
+use crate::field::{Fault, FaultKind, Faults, Path};
 use crate::{Tree, meta, validate};
 
 /// Most selectable fields of one version.
@@ -73,7 +73,7 @@ pub(super) fn check_update(new: &Tree, old: &Tree, faults: &mut Faults) {
 /// Drops the errors about patterns that the stored CRD already has. Otherwise a CRD that an older version accepted could
 /// not be updated, not even to remove a finalizer.
 fn allow_stored_patterns(old: &Tree, faults: &mut Faults) {
-    let is_bad_pattern = |fault: &Fault| fault.detail.starts_with(super::shape::BAD_PATTERN);
+    let is_bad_pattern = |fault: &Fault| fault.kind == FaultKind::InvalidPattern;
     if faults.iter().any(is_bad_pattern) {
         let mut stored = Faults::new();
         check(old, &mut stored);

@@ -48,7 +48,10 @@ pub enum Error {
     /// It would cost too much.
     #[error("operation cancelled: actual cost limit exceeded")]
     Exceeded,
-    /// Something does not go together.
+    /// No operator or function takes arguments of these types.
+    #[error("no such overload")]
+    NoOverload,
+    /// Something else does not go together.
     #[error("{0}")]
     Failed(String),
 }
@@ -58,7 +61,7 @@ fn failed(message: impl Into<String>) -> Error {
 }
 
 fn no_overload() -> Error {
-    failed("no such overload")
+    Error::NoOverload
 }
 
 /// The variables that expressions may use.

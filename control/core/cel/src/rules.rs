@@ -144,14 +144,14 @@ impl Rule {
     }
 }
 
-/// Reads an expression that must give this type.
+/// Reads a rule, which must give a bool, or a `messageExpression`, which must give a string.
 fn compile(env: &Env, text: &str, ty: &Type) -> Result<Program, String> {
-    let program = env.compile(text).map_err(|issues| format!("compilation failed: {issues}"))?;
-    match program.ty() == ty {
-        true => Ok(program),
-        false if *ty == Type::Bool => Err("cel expression must evaluate to a bool".to_owned()),
-        false => Err("messageExpression must evaluate to a string".to_owned()),
-    }
+    let (failed, wrong_type) = match ty {
+        Type::Bool => ("compilation failed", "cel expression must evaluate to a bool"),
+        _ => ("messageExpression compilation failed", "messageExpression must evaluate to a string"),
+    };
+    let program = env.compile(text).map_err(|issues| format!("{failed}: {issues}"))?;
+    if program.ty() == ty { Ok(program) } else { Err(wrong_type.to_owned()) }
 }
 
 /// The path `.spec['a.b']` as faults have it: `spec.a.b`, with brackets around the keys of maps.

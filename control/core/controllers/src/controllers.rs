@@ -12,14 +12,16 @@ mod scaling;
 mod storage;
 mod workloads;
 
-pub use network::acme::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
+pub use network::acme::{
+    CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, RenewalWindow, advance_renewal,
+    chain_before_renewal, challenge_address,
+};
 pub use network::address_pool::{is_pool, pools_overlap};
 pub(crate) use network::endpointslice::ports as endpoint_ports;
 pub(crate) use network::ingress::warnings as ingress_warnings;
 pub(crate) use resource_quota::Tally;
 pub(crate) use scaling::autoscaler::{Memories, Memory, called_service};
 pub(crate) use scaling::node_groups::NodeGroupMemory;
-pub use storage::snapshots::content::NO_SNAPSHOT;
 pub use storage::snapshots::data::VolumeData;
 pub use workloads::next_object::{NextObject, next_object};
 pub use workloads::spin_app::spin_app_definition;

@@ -67,6 +67,9 @@ pub enum WriteFault {
     /// The API refuses the content; the text is the Status message.
     #[error("{0}")]
     Invalid(String),
+    /// A node has answered, and lacks the data of a snapshot.
+    #[error("{0}")]
+    SnapshotMissing(String),
     /// Anything else, such as a store without a leader.
     #[error("{0}")]
     Other(String),

@@ -43,8 +43,8 @@ mod weight;
 
 pub use config::Config;
 pub use controllers::{
-    CertificateOrder, ChallengeAnswer, IssuedCertificate, NO_SNAPSHOT, NextObject, Progress, VolumeData,
-    challenge_address, is_pool, next_object, pools_overlap, spin_app_definition,
+    CertificateOrder, ChallengeAnswer, IssuedCertificate, NextObject, Progress, RenewalWindow, VolumeData,
+    advance_renewal, chain_before_renewal, challenge_address, is_pool, next_object, pools_overlap, spin_app_definition,
 };
 pub use drivers::local::restored_record;
 pub use io::{Disruption, In, Out, Propagation, Series, Write, WriteFault, WriteId};

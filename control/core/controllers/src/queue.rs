@@ -41,7 +41,7 @@ struct Entry {
     /// Stands among the fading keys.
     fades: bool,
     round_failed: bool,
-    last_fault: Option<String>,
+    last_fault: Option<WriteFault>,
 }
 
 impl Entry {
@@ -77,7 +77,7 @@ pub(crate) struct History {
     /// Number of rounds in a row with a refused write.
     pub(crate) failures: u32,
     /// Why the API refused a write of the last round, if it did for a reason that lies in the write itself.
-    pub(crate) last_fault: Option<String>,
+    pub(crate) last_fault: Option<WriteFault>,
 }
 
 /// The queue of all controllers.
@@ -180,8 +180,8 @@ impl Queue {
             Ok(_) => {}
             Err(fault) => {
                 entry.round_failed = true;
-                if let WriteFault::Invalid(why) | WriteFault::Other(why) = fault {
-                    entry.last_fault = Some(why);
+                if matches!(fault, WriteFault::Invalid(_) | WriteFault::SnapshotMissing(_) | WriteFault::Other(_)) {
+                    entry.last_fault = Some(fault);
                 }
                 // Several writes of one round that are refused count once.
                 if entry.not_before <= now {

@@ -13,6 +13,7 @@
 //! * A fault is reported on the object to repair. Objects that fail because of it are listed as affected.
 //! * No clock or I/O. Healthy Pods are never parsed into trees.
 
+mod compat;
 mod findings;
 pub mod fleet;
 mod kinds;

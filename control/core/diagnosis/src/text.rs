@@ -45,9 +45,3 @@ pub(crate) fn some<T: ToString>(items: impl IntoIterator<Item = T>) -> String {
     }
     names.join(", ")
 }
-
-/// Returns the advice of the first row whose lower-case keyword occurs in a message.
-pub(crate) fn advice(message: &str, rows: &[(&str, &'static str)]) -> Option<&'static str> {
-    let message = message.to_lowercase();
-    rows.iter().find(|(keyword, _)| message.contains(keyword)).map(|(_, advice)| *advice)
-}

@@ -1,7 +1,9 @@
 //! Streams a backup to a client.
 
 use crate::backup::{
-    Backups, VolumeAccess, file, omitted, pieces,
+    Backups, VolumeAccess,
+    file::{self, Skip},
+    omitted, pieces,
     receipt::{Receipt, Whereabouts},
     volumes::{Found, describe_unavailable},
 };
@@ -92,13 +94,12 @@ pub(crate) async fn download(
 /// Adds a volume to the receipt if it has damaged files, or if it still exists and cannot be read.
 fn watched(volume: String, pieces: file::Pieces, receipt: &Arc<Mutex<Receipt>>) -> file::Pieces {
     let receipt = receipt.clone();
-    Box::new(pieces.inspect(move |piece| {
-        let Err(why) = piece else { return };
-        if let Some(files) = file::DamagedFiles::from_entry(why) {
-            receipt.lock().damaged.insert(volume.clone(), files);
-        } else if why != file::DELETED {
-            receipt.lock().lacking.push(volume.clone());
+    Box::new(pieces.inspect(move |piece| match piece {
+        Ok(_) | Err(Skip::Deleted) => {}
+        Err(Skip::Damaged(files)) => {
+            receipt.lock().damaged.insert(volume.clone(), files.clone());
         }
+        Err(_) => receipt.lock().lacking.push(volume.clone()),
     }))
 }
 
@@ -108,11 +109,9 @@ fn withhold_damaged(pieces: file::Pieces) -> file::Pieces {
     let mut pieces = pieces.peekable();
     Box::new(std::iter::from_fn(move || {
         let piece = pieces.next()?;
-        let is_damage = |next: &Result<Bytes, String>| {
-            next.as_ref().is_err_and(|why| file::DamagedFiles::from_entry(why).is_some())
-        };
+        let is_damage = |next: &Result<Bytes, Skip>| matches!(next, Err(Skip::Damaged(_)));
         let is_withheld = piece.is_ok() && pieces.next_if(is_damage).is_some();
-        Some(if is_withheld { Err(file::COMMITS_WITHHELD.to_owned()) } else { piece })
+        Some(if is_withheld { Err(Skip::CommitsWithheld) } else { piece })
     }))
 }
 

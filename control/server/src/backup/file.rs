@@ -25,8 +25,10 @@
 
 mod damaged;
 pub(crate) mod index;
+mod skip;
 
 pub use damaged::DamagedFiles;
+pub(super) use skip::Skip;
 
 use bytes::Bytes;
 use dhow_registry::Archive;
@@ -58,16 +60,6 @@ const VOLUMES: &str = "volumes/";
 /// The prefix of the names of volumes that the backup lacks.
 const SKIPPED: &str = "skipped/";
 
-/// The reason of a skipped volume that its user has deleted, which is no failure. Part of the format.
-pub(super) const DELETED: &str = "it was deleted before its data was read";
-
-/// The reason of a volume that was skipped only to protect its earlier backup. Part of the format.
-pub(super) const COMMITS_WITHHELD: &str =
-    "it may have lost commits, so it replaces no earlier backup; see `dhow status`";
-
-/// The same for a volume with damaged files.
-pub(super) const DAMAGE_WITHHELD: &str = "it has damaged files, so it replaces no intact backup";
-
 /// The start of the reason of a skipped volume whose earlier archive follows. Part of the format.
 const KEPT: &str = "kept from ";
 
@@ -80,7 +72,7 @@ const PIECE_BYTES: usize = 256 << 10;
 const NAME_BYTES_MAX: u32 = 4096;
 
 /// The pieces of a volume's archive. An error ends them, and is the content of the `skipped/` part that follows.
-pub(super) type Pieces = Box<dyn Iterator<Item = Result<Bytes, String>> + Send>;
+pub(super) type Pieces = Box<dyn Iterator<Item = Result<Bytes, Skip>> + Send>;
 
 /// The volumes to write to a backup.
 #[derive(Default)]
@@ -149,9 +141,10 @@ pub(crate) fn write(
     }
     for (name, pieces) in volumes.archives {
         let Some(why) = write_volume(out, &name, pieces)? else { continue };
-        if !volumes.may_skip && why != DELETED {
+        if !volumes.may_skip && why != Skip::Deleted {
             return Err(io::Error::other(format!("{name}: {why}")));
         }
+        let why = why.to_string();
         warn!(volume = %name, why, "a backup has no intact copy of a volume");
         write_part(out, &name.part(SKIPPED), &mut why.as_bytes())?;
     }
@@ -164,8 +157,8 @@ pub(super) fn write_late(out: &mut impl Write, name: &VolumeName, pieces: Pieces
     names.add(&name.part(VOLUMES));
     write_header(out, WITH_VOLUMES, names.crc)?;
     match write_volume(out, name, pieces)? {
-        Some(why) if DamagedFiles::from_entry(&why).is_none() => return Err(io::Error::other(why)),
-        Some(damaged) => write_part(out, &name.part(SKIPPED), &mut damaged.as_bytes())?,
+        Some(Skip::Damaged(files)) => write_part(out, &name.part(SKIPPED), &mut files.to_entry().as_bytes())?,
+        Some(why) => return Err(io::Error::other(why.to_string())),
         None => {}
     }
     write_end(out)
@@ -191,7 +184,7 @@ fn write_end(out: &mut impl Write) -> io::Result<()> {
 }
 
 /// Writes as much of an archive as there is. Returns the reason if that is not all.
-fn write_volume(out: &mut impl Write, name: &VolumeName, pieces: Pieces) -> io::Result<Option<String>> {
+fn write_volume(out: &mut impl Write, name: &VolumeName, pieces: Pieces) -> io::Result<Option<Skip>> {
     let mut pieces = pieces.peekable();
     if let Some(Err(why)) = pieces.peek() {
         return Ok(Some(why.clone()));
@@ -331,16 +324,18 @@ impl<R: Read> VolumePart<R> {
         }
         // A new kind of part would have a new format number.
         let name = VolumeName::of_part(name, SKIPPED).ok_or_else(|| damaged("a part has an unknown name"))?;
-        let why = read_reason(content)?;
-        if let Some((time, why)) = why.strip_prefix(KEPT).and_then(|rest| rest.split_once(": "))
+        let entry = read_reason(content)?;
+        if let Some((time, why)) = entry.strip_prefix(KEPT).and_then(|rest| rest.split_once(": "))
             && let Ok(time) = Time::parse(time)
         {
             return Ok((name, Self::Kept(time, why.to_owned())));
         }
-        if let Some(files) = DamagedFiles::from_entry(&why) {
-            return Ok((name, Self::Damaged(files)));
-        }
-        Ok((name, if why == DELETED { Self::Deleted } else { Self::Skipped(why) }))
+        let part = match Skip::from_entry(&entry) {
+            Skip::Damaged(files) => Self::Damaged(files),
+            Skip::Deleted => Self::Deleted,
+            Skip::CommitsWithheld | Skip::DamageWithheld | Skip::Failed(_) => Self::Skipped(entry),
+        };
+        Ok((name, part))
     }
 }
 

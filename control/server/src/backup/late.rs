@@ -5,6 +5,7 @@ use crate::backup::verify::VolumeList;
 use crate::backup::volumes::describe_failures;
 use crate::backup::{Backups, VolumeAccess, file, pieces, s3, stored};
 use crate::clock::now;
+use crate::store::health::FETCHING_SKIPPED;
 use dhow_s3::Bucket;
 use dhow_types::Time;
 use futures_util::StreamExt as _;
@@ -34,7 +35,7 @@ pub(super) async fn fetch_all(backups: &Backups, folder: &Bucket, access: &Volum
     loop {
         let problems: Vec<_> = awaited.values().filter_map(Attempts::problem).map(str::to_owned).collect();
         let describe = || format!("the last uploaded backup is incomplete: {}", describe_failures(&problems));
-        access.streams.store.health.report("fetching skipped volumes", (!problems.is_empty()).then(describe));
+        access.streams.store.health.report(FETCHING_SKIPPED, (!problems.is_empty()).then(describe));
         if awaited.is_empty() {
             return;
         }

@@ -11,6 +11,7 @@ use crate::backup::{
 use crate::clock::now;
 use crate::images::{self, Images};
 use crate::membership::Membership;
+use crate::store::health::{CHECKING_UPLOADS, UPLOADING_BACKUP, WRITING_BACKUP};
 use dhow_api::{Tree, meta};
 use dhow_s3::Bucket;
 use dhow_state::Key;
@@ -38,7 +39,7 @@ pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>, access: Volu
     let Some(every) = backups.config.every else { return };
     let membership = &*images.membership;
     let first = until_due(&backups.last_made(), every).unwrap_or(FIRST_AFTER.min(every));
-    let on_disk = repeat(membership, "writing a backup", (first, every), || write(&backups, membership), || async {});
+    let on_disk = repeat(membership, WRITING_BACKUP, (first, every), || write(&backups, membership), || async {});
     let in_bucket = async {
         let Some(bucket) = &backups.bucket else { return };
         // The first upload is almost at once, so that a mistake in the settings shows.
@@ -54,7 +55,7 @@ pub(crate) async fn run(backups: Arc<Backups>, images: Arc<Images>, access: Volu
                 late::fetch_all(&backups, &folder, &access).await;
             }
         };
-        repeat(membership, "uploading a backup", (first, every), make, fetch_missed).await;
+        repeat(membership, UPLOADING_BACKUP, (first, every), make, fetch_missed).await;
     };
     membership.store.background_stop.or(async { tokio::join!(on_disk, in_bucket) }).await;
 }
@@ -149,7 +150,7 @@ async fn upload(
                 .push(format!("reading {url} back failed, so it is unverified and older backups are kept: {fault}"));
         }
     }
-    images.store.health.report("verifying and pruning uploads", (!problems.is_empty()).then(|| problems.join("; ")));
+    images.store.health.report(CHECKING_UPLOADS, (!problems.is_empty()).then(|| problems.join("; ")));
     Ok(())
 }
 

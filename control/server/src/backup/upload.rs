@@ -154,7 +154,7 @@ impl Survey {
             match answer {
                 Ok(true) => with_data.push(node),
                 Ok(false) if data.awaited.contains(&node) => lost.push(node),
-                Err(why) if data.holders.contains(&node) || !why.ends_with(transfer::UNSUPPORTED) => {
+                Err(why) if data.holders.contains(&node) || !matches!(why, transfer::TransferError::Unsupported(_)) => {
                     silent = Some(format!("{why}; if that node is lost, run `dhow node remove {node}`"));
                 }
                 Ok(false) | Err(_) => {}

@@ -1,8 +1,6 @@
 //! Reads and checks a whole backup. Restores and verifications share this code, so a verified backup restores whole.
 
-use crate::backup::file::{
-    Backup, COMMITS_WITHHELD, DAMAGE_WITHHELD, DamagedFiles, REGISTRY, STATE, VolumeName, VolumePart, VolumeReader,
-};
+use crate::backup::file::{Backup, DamagedFiles, REGISTRY, STATE, Skip, VolumeName, VolumePart, VolumeReader};
 use crate::backup::omitted;
 use crate::error::ServerError;
 use crate::images::{self, IMAGES};
@@ -136,7 +134,7 @@ impl VolumeList {
     /// Returns true if the current data of a volume was left out only to protect its earlier backup.
     pub fn has_withheld(&self) -> bool {
         let mut reasons = self.lacking.iter().map(|(_, why)| why).chain(self.kept.iter().map(|(_, _, why)| why));
-        reasons.any(|why| why == COMMITS_WITHHELD || why == DAMAGE_WITHHELD)
+        reasons.any(|why| matches!(Skip::from_entry(why), Skip::CommitsWithheld | Skip::DamageWithheld))
     }
 
     pub(super) fn add(&mut self, name: VolumeName, part: VolumePart<impl Read>) -> io::Result<()> {
@@ -167,7 +165,7 @@ impl VolumeList {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backup::file::{self, DELETED, Pieces, Volumes};
+    use crate::backup::file::{self, Pieces, Volumes};
     use bytes::Bytes;
     use dhow_store::{Alone, Config, Replica};
     use std::sync::Arc;
@@ -182,7 +180,7 @@ mod tests {
         dhow_volume::write_archive(files.path(), &mut archive, dhow_volume::Limits::new(u64::MAX)).unwrap();
         let half = || Ok(Bytes::copy_from_slice(&archive[..500]));
         let whole = || Ok(Bytes::from(archive.clone()));
-        let failed = |why: &str| Err(why.to_owned());
+        let failed = |why: &str| Err(Skip::Failed(why.to_owned()));
         let name = |volume: &str| VolumeName { volume: volume.into(), namespace: String::new(), claim: String::new() };
         for (pieces, want) in [
             (vec![failed("down")], Some("down")),
@@ -190,8 +188,8 @@ mod tests {
             (vec![whole(), failed("down")], Some("down")),
             (vec![half()], Some("the volume's archive is damaged")),
             (vec![whole(), half()], Some("data follows the archive")),
-            (vec![failed(DELETED)], None),
-            (vec![half(), failed(DELETED)], None),
+            (vec![Err(Skip::Deleted)], None),
+            (vec![half(), Err(Skip::Deleted)], None),
         ] {
             let archives = [("a", vec![whole()]), ("bad", pieces), ("z", vec![whole()])];
             let archives = archives.map(|(volume, pieces)| (name(volume), Box::new(pieces.into_iter()) as Pieces));

@@ -1,7 +1,7 @@
 //! Finds the volumes that a backup includes, and reads them from their nodes.
 
 use crate::admission::Admission;
-use crate::backup::file::{COMMITS_WITHHELD, DELETED, DamagedFiles, Pieces, VolumeName};
+use crate::backup::file::{DamagedFiles, Pieces, Skip, VolumeName};
 use crate::streams::Streams;
 use crate::streams::transfer::{self, Received};
 use dhow_api::kinds::{Kind, Kinds};
@@ -38,7 +38,7 @@ pub(crate) struct VolumeAccess {
 pub(super) struct Found {
     available: Vec<Available>,
     /// For each volume whose data cannot be read now, its name and the reason.
-    unavailable: Vec<(VolumeName, String)>,
+    unavailable: Vec<(VolumeName, Skip)>,
     /// The volumes of claims whose data is not on the nodes' disks.
     external: Vec<String>,
 }
@@ -51,14 +51,14 @@ struct Available {
 
 impl Found {
     /// The volumes that still exist and cannot be read now.
-    pub(super) fn unavailable(&self) -> Vec<(VolumeName, String)> {
-        self.unavailable.iter().filter(|(_, why)| why != DELETED).cloned().collect()
+    pub(super) fn unavailable(&self) -> Vec<(VolumeName, Skip)> {
+        self.unavailable.iter().filter(|(_, why)| *why != Skip::Deleted).cloned().collect()
     }
 
     /// Counts these volumes as unavailable. A node reports damaged files itself, but not lost commits.
     pub(super) fn withhold(&mut self, damaged: &BTreeMap<String, Time>) {
         let withheld = self.available.extract_if(.., |volume| damaged.contains_key(&volume.name.volume));
-        self.unavailable.extend(withheld.map(|volume| (volume.name, COMMITS_WITHHELD.to_owned())));
+        self.unavailable.extend(withheld.map(|volume| (volume.name, Skip::CommitsWithheld)));
     }
 
     /// Describes the volumes that no backup includes.
@@ -72,7 +72,7 @@ pub(super) fn describe_external(claims: &[String]) -> Option<String> {
 }
 
 /// Describes the volumes that cannot be read.
-pub(super) fn describe_unavailable(volumes: &[(VolumeName, String)]) -> String {
+pub(super) fn describe_unavailable(volumes: &[(VolumeName, Skip)]) -> String {
     describe_failures(&Vec::from_iter(volumes.iter().map(|(name, why)| format!("{name}: {why}"))))
 }
 
@@ -138,7 +138,10 @@ impl VolumeAccess {
         let failed = |why: String| (name.clone(), why);
         let node = data.node().map_err(failed)?.to_owned();
         let Source { place, is_unused } = data.source;
-        match (transfer::has(&self.streams, &node, place.clone()).await.map_err(failed)?, is_unused) {
+        match (
+            transfer::has(&self.streams, &node, place.clone()).await.map_err(|error| failed(error.into()))?,
+            is_unused,
+        ) {
             (false, true) if self.is_withheld(&name) => {
                 return Err(failed(format!(
                     "a Pod that node {node} has kept since a restore has its data; see `dhow status`"
@@ -189,20 +192,22 @@ impl VolumeAccess {
                 match next.unwrap_or_else(|_| Some(Err(stalled.clone()))) {
                     Some(Err(why)) => Some(Err(self.explain(&name.volume, why).await)),
                     Some(Ok(Received::Piece(piece))) => Some(Ok(piece)),
-                    Some(Ok(Received::End(Outcome::Damaged(paths)))) => Some(Err(DamagedFiles::new(paths).to_entry())),
+                    Some(Ok(Received::End(Outcome::Damaged(paths)))) => {
+                        Some(Err(Skip::Damaged(DamagedFiles::new(paths))))
+                    }
                     Some(Ok(Received::End(_))) | None => None,
                 }
             };
             let next = runtime.block_on(self.streams.store.stop.or(next));
-            next.unwrap_or_else(|| Some(Err("the control node is stopping".to_owned())))
+            next.unwrap_or_else(|| Some(Err(Skip::Failed("the control node is stopping".to_owned()))))
         }))
     }
 
     /// Returns the reason to record for a volume that has failed with `why`.
-    async fn explain(&self, volume: &str, why: String) -> String {
+    async fn explain(&self, volume: &str, why: String) -> Skip {
         // Its node may have learned of a deletion before this member.
         let _stale = self.streams.store.barrier().await;
-        if self.existing(volume).is_none() { DELETED.to_owned() } else { why }
+        if self.existing(volume).is_none() { Skip::Deleted } else { Skip::Failed(why) }
     }
 
     /// Whether a volume only waits for its removal.

@@ -11,6 +11,7 @@ use crate::membership::rebuild;
 use crate::pki::authority::CaRecord;
 use crate::pki::{self, IssuedCertificates, StoredKeys};
 use bytes::Bytes;
+use dhow_api::status::CauseReason;
 use dhow_client::{Client, ClientError, Method};
 use dhow_gate::authorize::MEMBER_JOIN_PATH;
 use dhow_pki::token::{JoinToken, PresetToken};
@@ -204,7 +205,7 @@ const REST: Duration = Duration::from_millis(250);
 
 /// Whether the cluster may say something else in a moment. A witness says itself who can be asked instead of it.
 fn is_passing(error: &ClientError) -> bool {
-    error.status().is_some_and(|status| status.code == 503 && !status.message.contains("is a witness"))
+    error.is(503) && error.status_object().and_then(CauseReason::of_status) != Some(CauseReason::Witness)
 }
 
 /// Asks to be taken in, once it is certain who is asked.

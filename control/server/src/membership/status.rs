@@ -88,6 +88,7 @@ pub(crate) async fn about_self(membership: &Membership) -> Tree {
     }
     let status = membership.store.replica.status().await.ok();
     about["problems"] = problems(membership, status.as_ref()).into();
+    about["backupProblems"] = membership.store.health.backup_problems().into();
     if let Some(status) = status {
         about["databaseBytes"] = status.database_bytes.into();
         about["logBytes"] = status.log_bytes.into();
@@ -136,9 +137,15 @@ pub(crate) async fn list(membership: &Membership, status: &Status, whole: bool) 
             "problems": if about.is_null() { clock_problem(membership, member) } else { about["problems"].clone() },
         });
         if whole {
-            for field in
-                ["databaseBytes", "logBytes", "lastBackup", "volumeBackups", "hasBackupElsewhere", "compilesFor"]
-            {
+            for field in [
+                "databaseBytes",
+                "logBytes",
+                "lastBackup",
+                "backupProblems",
+                "volumeBackups",
+                "hasBackupElsewhere",
+                "compilesFor",
+            ] {
                 row[field] = about[field].clone();
             }
             let time = |backup: &Tree| meta::text(backup, "time").to_owned();

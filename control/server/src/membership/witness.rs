@@ -10,10 +10,10 @@ use crate::error::ServerError;
 use crate::membership::Membership;
 use crate::pki::{self, IssuedCertificates};
 use bytes::Bytes;
+use dhow_api::status::CauseReason;
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, Method};
 use dhow_gate::authorize::RENEW_PATH;
-use dhow_gate::keys::{REVOKED_ADMINISTRATOR, REVOKED_USER};
 use dhow_pki::{Identity, certificate_info_pem};
 use dhow_types::Chain;
 use serde_json::json;
@@ -39,8 +39,8 @@ pub(crate) async fn renew_own(membership: &Membership) -> Result<Identity, Serve
 /// The administrator's, fresh and kept. It is asked for by itself: this member's own certificate gives no right to it.
 pub(crate) async fn renew_admin(membership: &Membership, admin: &Identity) -> Result<Renewed, ServerError> {
     let admin = match renewed(membership, admin.clone()).await {
-        // It is revoked. Keeping it would block the next rotation of the CA.
-        Err(ServerError::Refused(why)) if why == REVOKED_ADMINISTRATOR => {
+        // Keeping it would block the next rotation of the CA.
+        Err(ServerError::Revoked) => {
             pki::remove_admin(&membership.file.lock().0)?;
             return Ok(Renewed { identity: membership.certs.identity(), is_recorded: true });
         }
@@ -104,9 +104,9 @@ async fn renewed(membership: &Membership, identity: Identity) -> Result<Renewed,
                 return Ok(Renewed { identity: Identity { cert_pem, key_pem: identity.key_pem }, is_recorded });
             }
             Ok(Err(error))
-                if error.status().is_some_and(|it| [REVOKED_ADMINISTRATOR, REVOKED_USER].contains(&&*it.message)) =>
+                if error.status_object().and_then(CauseReason::of_status) == Some(CauseReason::CertificateRevoked) =>
             {
-                return Err(refused(REVOKED_ADMINISTRATOR.to_owned()));
+                return Err(ServerError::Revoked);
             }
             Ok(Err(error)) => last = format!("`{}` rejected the request: {}", member.name, Chain(&error)),
             Err(_) => last = format!("`{}` did not respond", member.name),

@@ -5,6 +5,13 @@ use std::fmt::Display;
 use std::sync::Arc;
 use tokio::sync::watch;
 
+/// The duties of automatic backups.
+pub(crate) const WRITING_BACKUP: &str = "writing a backup";
+pub(crate) const UPLOADING_BACKUP: &str = "uploading a backup";
+pub(crate) const CHECKING_UPLOADS: &str = "verifying and pruning uploads";
+pub(crate) const FETCHING_SKIPPED: &str = "fetching skipped volumes";
+const BACKUP_DUTIES: [&str; 4] = [WRITING_BACKUP, UPLOADING_BACKUP, CHECKING_UPLOADS, FETCHING_SKIPPED];
+
 pub(crate) struct Health {
     /// The reason, if this member cannot serve current data. Its watches end meanwhile.
     pub(crate) outage: watch::Sender<Option<String>>,
@@ -23,6 +30,12 @@ impl Health {
             duties,
             watches: Arc::default(),
         }
+    }
+
+    /// Returns the messages of the failing duties of backups.
+    pub(crate) fn backup_problems(&self) -> Vec<String> {
+        let mut failing = self.duties.failing();
+        BACKUP_DUTIES.iter().filter_map(|duty| failing.remove(*duty)).collect()
     }
 
     /// Shows the message of a task's failure at once, or ends it.

@@ -10,7 +10,7 @@ mod rivals;
 
 use crate::pki::holders::Holders;
 use crate::streams::liveness::LinkActivity;
-use dhow_api::status::ApiError;
+use dhow_api::status::{ApiError, CauseReason};
 use dhow_gate::keys::Credential;
 use dhow_gate::user::{CONTROL_USER_PREFIX, NODE_USER_PREFIX, NODES};
 use dhow_quic::{BiStream, Connection, Endpoint, Relay, RelayFigures, StreamHeader};
@@ -308,7 +308,7 @@ impl Nodes {
             (None, Some(own)) => tokio::time::timeout(OPEN_TIMEOUT, own.connection.open(&StreamHeader::Kubelet)).await,
             (None, None) => {
                 let why = format!("node {node} is not connected to the control plane");
-                return Err(ApiError::unavailable(why).at_once());
+                return Err(ApiError::unavailable(why).at_once().with_cause(CauseReason::NodeNotConnected));
             }
         };
         match opened {

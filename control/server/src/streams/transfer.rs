@@ -3,7 +3,7 @@
 use crate::streams::Streams;
 use crate::streams::kubelet::{error_from, get};
 use bytes::Bytes;
-use dhow_controllers::NO_SNAPSHOT;
+use dhow_api::status::{ApiError, CauseReason};
 use dhow_quic::channels::{Channel, read_frame, write_frame};
 use dhow_replication::transfer::{Outcome, PATH, Place, Request, Source, Transfer};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _};
@@ -17,34 +17,59 @@ use tokio::io::{AsyncRead, AsyncWrite};
 /// The time that a node has to say whether it has a directory. Then it counts as unreachable.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The end of the error for an agent that has no part in transfers.
-pub(crate) const UNSUPPORTED: &str = "cannot copy volumes: it is a slim agent, or needs an upgrade";
+/// The failure of a request to a node.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TransferError {
+    /// This node's agent has no part in transfers.
+    #[error("the agent of node {0} cannot copy volumes: it is a slim agent, or needs an upgrade")]
+    Unsupported(String),
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<String> for TransferError {
+    fn from(why: String) -> Self {
+        Self::Failed(why)
+    }
+}
+
+impl From<TransferError> for String {
+    fn from(error: TransferError) -> Self {
+        error.to_string()
+    }
+}
 
 /// Carries out a controller's transfer.
-pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), String> {
+pub(crate) async fn run(streams: &Streams, transfer: Transfer) -> Result<(), ApiError> {
     match transfer {
         Transfer::Copy { from_node, from, to_node, to } if from_node == to_node => {
-            ask(streams, &to_node, &Request::Copy { from, to }).await.map(drop)
+            ask(streams, &to_node, &Request::Copy { from, to }).await.map(drop).map_err(ApiError::unavailable)
         }
         Transfer::Copy { from_node, from, to_node, to } => {
-            if has(streams, &to_node, to.clone()).await? {
+            if has(streams, &to_node, to.clone()).await.map_err(ApiError::unavailable)? {
                 return Ok(());
             }
-            let pieces = require_intact(export(streams, &from_node, from).await?, from_node);
-            import(streams, &to_node, &Request::Import(to), pieces).await.map(drop)
+            let exported = export(streams, &from_node, from).await.map_err(ApiError::unavailable)?;
+            let pieces = require_intact(exported, from_node);
+            import(streams, &to_node, &Request::Import(to), pieces).await.map(drop).map_err(ApiError::unavailable)
         }
         Transfer::FindSnapshot(handle) => {
-            let is_there = has(streams, &handle.node, Place::Snapshot(handle.name.clone())).await?;
-            is_there.then_some(()).ok_or_else(|| format!("node {} {NO_SNAPSHOT} \"{}\"", handle.node, handle.name))
+            let place = Place::Snapshot(handle.name.clone());
+            if has(streams, &handle.node, place).await.map_err(ApiError::unavailable)? {
+                return Ok(());
+            }
+            let why = format!("node {} has no snapshot \"{}\"", handle.node, handle.name);
+            Err(ApiError::unavailable(why).with_cause(CauseReason::SnapshotMissing))
         }
         Transfer::RemoveSnapshot(handle) => {
-            ask(streams, &handle.node, &Request::RemoveSnapshot(handle.name)).await.map(drop)
+            let request = Request::RemoveSnapshot(handle.name);
+            ask(streams, &handle.node, &request).await.map(drop).map_err(ApiError::unavailable)
         }
     }
 }
 
 /// Returns whether a node has a directory, or a replica of it.
-pub(crate) async fn has(streams: &Streams, node: &str, place: Place) -> Result<bool, String> {
+pub(crate) async fn has(streams: &Streams, node: &str, place: Place) -> Result<bool, TransferError> {
     let answer = tokio::time::timeout(CHECK_TIMEOUT, ask(streams, node, &Request::Check(place))).await;
     Ok(answer.map_err(|_| format!("node {node} does not answer"))?? == Outcome::Present)
 }
@@ -111,16 +136,16 @@ async fn send(
 }
 
 /// Sends a request that has neither input nor output.
-pub(crate) async fn ask(streams: &Streams, node: &str, request: &Request) -> Result<Outcome, String> {
-    outcome(&mut open(streams, node, request).await?, node).await
+pub(crate) async fn ask(streams: &Streams, node: &str, request: &Request) -> Result<Outcome, TransferError> {
+    Ok(outcome(&mut open(streams, node, request).await?, node).await?)
 }
 
-async fn open(streams: &Streams, node: &str, request: &Request) -> Result<TokioIo<Upgraded>, String> {
+async fn open(streams: &Streams, node: &str, request: &Request) -> Result<TokioIo<Upgraded>, TransferError> {
     let answer = get(streams, node, PATH, Some("dhow-channels")).await.map_err(|error| error.message)?;
     match answer.status() {
         StatusCode::SWITCHING_PROTOCOLS => {}
-        StatusCode::NOT_FOUND => return Err(format!("the agent of node {node} {UNSUPPORTED}")),
-        _ => return Err(lost(node, &error_from(answer).await.message)),
+        StatusCode::NOT_FOUND => return Err(TransferError::Unsupported(node.to_owned())),
+        _ => return Err(lost(node, &error_from(answer).await.message).into()),
     }
     let mut session = TokioIo::new(hyper::upgrade::on(answer).await.map_err(|error| lost(node, &error))?);
     let request = serde_json::to_vec(request).expect("a request has only string keys");

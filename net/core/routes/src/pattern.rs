@@ -106,10 +106,14 @@ impl Patterns {
 fn measure(source: &str, size: &Size) -> Result<usize, PatternError> {
     match RegexBuilder::new(source).size_limit(size.bytes).build() {
         Ok(regex) if regex.captures_len() <= size.groups + 1 => Ok(size.cost),
-        // The library's error has no kinds.
-        Err(error) if !error.to_string().contains("size limit") => Err(PatternError::Unsupported),
+        Err(error) if !exceeds_size(&error.to_string()) => Err(PatternError::Unsupported),
         _ => Err(PatternError::TooLarge),
     }
+}
+
+/// The library's error has no kinds.
+fn exceeds_size(message: &str) -> bool {
+    message.contains("size limit")
 }
 
 /// The matching that one request has caused.

@@ -5,6 +5,7 @@ use crate::errors::ProxyError;
 use crate::proxy::Routing;
 use crate::request::answer::{NO_SERVICE, NO_SHARE};
 use crate::tls::backend_tls::Connector;
+use dhow_health::proxy::ProxyFault;
 use dhow_routes::Rule;
 use dhow_switch::{RelayedClient, ServiceWatch, Stream, close_on_drop, reset_on_drop, splice};
 use rustls::server::Acceptor;
@@ -90,7 +91,7 @@ impl Route {
             return self.count_reset(arrival, None, NO_SERVICE);
         };
         let Some((stream, tls)) = self.connect(arrival, at).await else {
-            self.count_reset(arrival, Some(at), "no endpoint is reachable");
+            self.count_reset(arrival, Some(at), ProxyFault::Unreachable.label());
             return tracing::debug!(route = %self.rule.origin, "no endpoint accepted the connection");
         };
         let service = &self.routing.routes.table.upstreams[at].service;

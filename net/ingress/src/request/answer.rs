@@ -16,6 +16,7 @@ use crate::tls::handshake::Session;
 use crate::upstream::AttemptTimeouts;
 use crate::upstream::remote::count_hop;
 use bytes::Bytes;
+use dhow_health::proxy::ProxyFault;
 use dhow_mesh::TrafficPolicy;
 use dhow_routes::{
     BasicAuth, CorsDialect, Https, PathRewrite, Policy, Refusal, Rule, TARGET_BYTES_MAX, Target, Variables,
@@ -127,7 +128,7 @@ async fn respond(
         return refused;
     }
     if !exchange.admit(client, rule) {
-        return pages::error(StatusCode::SERVICE_UNAVAILABLE, "your address has exceeded this route's limits\n");
+        return pages::error(StatusCode::SERVICE_UNAVAILABLE, ProxyFault::RateLimited.page());
     }
     let origin = policy.cors.as_ref().and_then(|cors| {
         let origin = request.headers().get(header::ORIGIN)?.to_str().ok()?;
@@ -248,7 +249,7 @@ fn refuse(
         None => {}
     }
     if !policy.allows_client(client.addr.ip()) {
-        return Some(pages::error(StatusCode::FORBIDDEN, "your address is not allowed\n"));
+        return Some(pages::error(StatusCode::FORBIDDEN, ProxyFault::AddressDenied.page()));
     }
     if policy.https == Https::Required && !client.is_tls {
         let RequestTarget { host, port, uri, .. } = place(client, host, request);

@@ -5,6 +5,7 @@ use crate::proxy::Routing;
 use crate::request::body::{RequestBody, ResponseBody, UploadFault};
 use crate::upstream::{AttemptTimeouts, SelectedEndpoint, Upstream, UpstreamError};
 use bytes::Bytes;
+use dhow_health::proxy::ProxyFault;
 use dhow_mesh::{Attempts, CallGuard, KEPT_BODY_MAX, Outcome};
 use dhow_routes::{Backend, Rule};
 use dhow_switch::ServiceWatch;
@@ -69,7 +70,7 @@ impl ProxiedRequest<'_> {
                     continue;
                 }
                 let none =
-                    if tried.unreached.is_empty() { "no endpoint is ready\n" } else { "no endpoint is reachable\n" };
+                    if tried.unreached.is_empty() { "no endpoint is ready\n" } else { ProxyFault::Unreachable.page() };
                 return Err((StatusCode::SERVICE_UNAVAILABLE, none));
             };
             let peer = chosen.peer.clone();
@@ -95,7 +96,7 @@ impl ProxiedRequest<'_> {
                         return Err(refusal(fault));
                     }
                     tracing::debug!(%error, addr = %peer.addr(), route = %self.rule.origin, "endpoint did not respond");
-                    (Outcome::Broken, Err((StatusCode::BAD_GATEWAY, "the endpoint did not respond\n")))
+                    (Outcome::Broken, Err((StatusCode::BAD_GATEWAY, ProxyFault::Broken.page())))
                 }
                 // These say nothing about the endpoint to other routes and callers.
                 Err(UpstreamError::Untrusted) => {
@@ -107,7 +108,7 @@ impl ProxiedRequest<'_> {
                 // The client's fault, which says nothing about the endpoint.
                 Err(UpstreamError::Stalled) => return Err(STALLED),
                 Err(UpstreamError::Late) => {
-                    (Outcome::Late, Err((StatusCode::GATEWAY_TIMEOUT, "the endpoint did not respond in time\n")))
+                    (Outcome::Late, Err((StatusCode::GATEWAY_TIMEOUT, ProxyFault::Late.page())))
                 }
             };
             switch.note_outcome(&upstream.backends, peer.addr(), outcome);

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use dhow_health::phrase::Phrase;
 use dhow_runtime_contract::PullPolicy;
 use dhow_types::{Time, Uid};
 use serde::Serialize;
@@ -389,7 +390,7 @@ fn adopt_stored(now: Time, pod: &Pod, mut containers: Vec<ContainerRun>) -> Vec<
         let lost = state.and_then(|s| s.running.as_ref()).map(|running| Terminated {
             exit_code: CODE_KILLED,
             reason: LOST.to_owned(),
-            message: "The node agent was stopped while the container ran.".to_owned(),
+            message: format!("The {} while the container ran.", Phrase::AgentStopped),
             started_at: running.started_at.map_or(now, |t| t.0),
             finished_at: now,
             container_id: stored.container_id.clone().unwrap_or_default(),

@@ -1,6 +1,7 @@
 //! Records of how containers ended. The agent saves one at every exit, because it may stop before the API server has
 //! the status. Without it, the next agent would run a completed container again, or report it as lost.
 
+use dhow_health::phrase::Phrase;
 use dhow_runtime_contract::{Exit, ExitReason};
 use dhow_types::Uid;
 use serde::{Deserialize, Serialize};
@@ -14,13 +15,13 @@ use crate::pod::{CODE_TOLD_TO_END, PodRun};
 /// The exit of a container that ended while the agent was stopping. A program that exits cleanly when it is told to stop
 /// has not completed its work, so this is never a success.
 ///
-/// Rollouts in waves look for "node agent was stopped" in the message, to tell this from a crash or a failed probe.
+/// Rollouts in waves look for [`Phrase::AgentStopped`] in the message, to tell this from a crash or a failed probe.
 pub fn interrupted(exit: Exit) -> Exit {
     if exit.code != 0 {
-        let message = format!("{}\nThe node agent was stopped.", exit.message).trim_start().to_owned();
+        let message = format!("{}\nThe {}.", exit.message, Phrase::AgentStopped).trim_start().to_owned();
         return Exit { message, ..exit };
     }
-    let message = "The container exited with code 0 when the node agent was stopped.".to_owned();
+    let message = format!("The container exited with code 0 when the {}.", Phrase::AgentStopped);
     Exit { code: CODE_TOLD_TO_END, reason: ExitReason::Error, message, ..exit }
 }
 

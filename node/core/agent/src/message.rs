@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use dhow_health::phrase::Phrase;
 use dhow_health::work::{Outcomes, Work};
 use dhow_runtime_contract::{Bounds, Exit, MemoryInUse, PodLimits, PullPolicy, RequestFault};
 use dhow_types::{IpPair, Time, Uid};
@@ -41,7 +42,16 @@ pub enum ProbeKind {
 }
 
 impl ProbeKind {
-    /// As in `Readiness probe failed: …`.
+    /// Begins the message of a failure.
+    pub(crate) fn failure(self) -> Phrase {
+        match self {
+            ProbeKind::Startup => Phrase::StartupProbeFailed,
+            ProbeKind::Readiness => Phrase::ReadinessProbeFailed,
+            ProbeKind::Liveness => Phrase::LivenessProbeFailed,
+        }
+    }
+
+    /// As in `Readiness probe warning: …`.
     pub fn title(self) -> &'static str {
         match self {
             ProbeKind::Startup => "Startup",

@@ -14,6 +14,7 @@ use dhow_agent::entry;
 use dhow_agent::k8s::Pod;
 use dhow_agent::{ContainerRef, EventKind, PodEvent, StartFault, spec};
 use dhow_engine::{Container, Io};
+use dhow_health::phrase::Phrase;
 use dhow_image::Image;
 use dhow_runtime_contract::{EntryPoint, MqttHome};
 
@@ -140,8 +141,9 @@ fn substitution(word: &str, own_names: &[&str]) -> Option<String> {
     let own = own_names.first()?;
     own_names.iter().all(|name| spec::program_name(name) != spec::program_name(word)).then(|| {
         format!(
-            "the image has no command `{word:.NAME_CHARS_MAX$}`, so a second instance of its program \
-             `{own:.NAME_CHARS_MAX$}` was started with these arguments"
+            "{} `{word:.NAME_CHARS_MAX$}`, so a second instance of its program \
+             `{own:.NAME_CHARS_MAX$}` was started with these arguments",
+            Phrase::NoCommand
         )
     })
 }

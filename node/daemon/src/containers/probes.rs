@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use dhow_agent::k8s::{Container, HTTPGetAction, IntOrString, Pod, Probe};
 use dhow_agent::{ContainerRef, In, ProbeKind, ProbeOutcome, spec};
+use dhow_health::phrase::Phrase;
 use dhow_runtime_contract::HTTP_PORT_DEFAULT;
 
 pub(crate) use crate::containers::probes::connect::Network;
@@ -128,7 +129,7 @@ fn judge(answer: &HttpAnswer) -> ProbeOutcome {
             let body = String::from_utf8_lossy(&answer.body[..answer.body.len().min(SHOWN_BYTES_MAX)]);
             ProbeOutcome::Warning(format!("Probe terminated redirects, Response body: {body}"))
         }
-        status => ProbeOutcome::Failure(format!("HTTP probe failed with statuscode: {status}")),
+        status => ProbeOutcome::Failure(format!("HTTP probe failed with {}{status}", Phrase::StatusCode)),
     }
 }
 

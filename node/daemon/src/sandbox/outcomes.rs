@@ -2,6 +2,7 @@
 
 use dhow_agent::Degradation;
 use dhow_engine::Container;
+use dhow_health::phrase::Phrase;
 use dhow_health::work::{EXPIRY_MS, Outcomes, Work};
 use dhow_runtime_contract::{EntryPoint, Finished, Usage};
 use dhow_switch::{ClientReading, Connections, Failure, PodNet, Refusal};
@@ -101,7 +102,9 @@ fn connected(connections: Connections, net: &PodNet, entry: EntryPoint) -> Optio
             format!("nothing listens on port {port}{}", listeners::elsewhere(&net.listeners(), port))
         }
         Refusal::OnLoopback => format!("the program listens on port {port} only at its loopback address"),
-        Refusal::NotAccepting => format!("the program listens on port {port}, but does not accept connections in time"),
+        Refusal::NotAccepting => {
+            format!("the program listens on port {port}, but {} connections in time", Phrase::NotAccepting)
+        }
     };
     let has_listener = refusal != Refusal::NoListener;
     let is_handler = entry != EntryPoint::Command;

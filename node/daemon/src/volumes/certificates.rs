@@ -9,6 +9,7 @@ use dhow_agent::k8s::Pod;
 use dhow_agent::volumes::{CertificateRequest, Credential, TrustBundle};
 use dhow_api::{Tree, meta};
 use dhow_client::{Client, ClientError, resource_path};
+use dhow_health::phrase::Phrase;
 use dhow_pki::{PodKey, list_certificates};
 use dhow_tasks::now;
 use dhow_types::{Chain, Time, Uid};
@@ -114,7 +115,7 @@ impl Certificates {
                 slot.asked = None;
             }
             let request = found.map_err(failed("reading the PodCertificateRequest"))?;
-            let about = format!("PodCertificateRequest \"{}\"", meta::name(&request));
+            let about = format!("{} \"{}\"", Phrase::CertificateRequest, meta::name(&request));
             if let Some(refusal) = ["Denied", "Failed"].into_iter().find_map(|it| meta::condition(&request, it)) {
                 let [answer, reason, message] = ["type", "reason", "message"].map(|field| meta::text(refusal, field));
                 return Err(format!("{about} is {answer}: {reason}: {message:.1024}"));
@@ -130,7 +131,11 @@ impl Certificates {
             }
             // One task refreshes the volumes of all Pods, so a renewal does not wait.
             if slot.issued.is_some() || Instant::now() >= deadline {
-                return Err(format!("{about} has no answer yet; check that the signer \"{}\" runs", wish.signer));
+                return Err(format!(
+                    "{about} {}; check that the signer \"{}\" runs",
+                    Phrase::SignerSilent,
+                    wish.signer
+                ));
             }
             sleep(POLL_EVERY).await;
         }
@@ -139,7 +144,8 @@ impl Certificates {
     /// Creates a request, and returns its path and private key.
     async fn ask(&self, uid: &Uid, pod: &Pod, wish: &CertificateRequest) -> Result<(String, String), String> {
         let key = PodKey::generate(&wish.key_type).map_err(|error| Chain(&error).to_string())?;
-        let key = key.ok_or_else(|| format!("this node cannot generate {} keys; use ECDSAP256", wish.key_type))?;
+        let key = key
+            .ok_or_else(|| format!("this node {} {} keys; use ECDSAP256", Phrase::UnsupportedKeyType, wish.key_type))?;
         let namespace = pod.metadata.namespace.as_deref();
         let spec = pod.spec.as_ref();
         let node = spec.and_then(|spec| spec.node_name.as_deref());

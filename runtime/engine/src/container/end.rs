@@ -70,10 +70,25 @@ impl End {
     }
 }
 
-/// Adds what to do about the one failure to start that is the machine's and not the program's.
+/// Adds what to do about the one failure to start that is the machine's and not the program's. Wasmtime reports it
+/// with the error types of several libraries, which share only this text.
 fn with_hint(mut message: String) -> String {
     if message.contains("(os error 12)") {
         message.push_str("; raise the node's `vm.max_map_count` or address space limit, or run fewer Pods on it");
     }
     message
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_lack_of_mappings_gets_a_hint() {
+        for (code, has_hint) in [(libc::ENOMEM, true), (libc::EACCES, false)] {
+            let error = wasmtime::Error::from(std::io::Error::from_raw_os_error(code));
+            let message = with_hint(describe(&error));
+            assert_eq!(message.contains("vm.max_map_count"), has_hint, "{message}");
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Remembers why a handler failed. Its container keeps running, so no termination message says so.
 
+use dhow_health::phrase::split_backtrace;
 use dhow_runtime_contract::{FaultReason, RequestFault};
 use dhow_types::Time;
 
@@ -30,11 +31,14 @@ pub(super) struct Faults {
 impl Faults {
     pub(super) fn after(earlier: Option<FaultReport>, reason: FaultReason, why: &str, time: Time) -> Self {
         let why = &why[..why.floor_char_boundary(REPORT_BYTES_MAX)];
-        let (message, frames) = why.split_once("\nwasm backtrace:\n").unwrap_or((why, ""));
-        let report = earlier.filter(|earlier| frames.is_empty() && !earlier.stack.is_empty()).unwrap_or_else(|| {
-            let frames = frames.lines().map(|line| line.split_once(": ").map_or(line.trim(), |(_, frame)| frame));
-            FaultReport { reason, time, message: message.to_owned(), stack: frames.map(str::to_owned).collect() }
-        });
+        let (message, frames) = split_backtrace(why);
+        let report =
+            earlier.filter(|earlier| frames.is_empty() && !earlier.stack.is_empty()).unwrap_or_else(|| FaultReport {
+                reason,
+                time,
+                message: message.to_owned(),
+                stack: frames.into_iter().map(str::to_owned).collect(),
+            });
         let line = why.lines().next().unwrap_or_default();
         Self {
             last: RequestFault { reason, message: line[..line.floor_char_boundary(LINE_BYTES_MAX)].to_owned() },

@@ -125,6 +125,16 @@ async fn messages_reach_groups_and_broadcasts_through_nats() {
 }
 
 #[tokio::test]
+async fn a_subject_that_nats_forbids_is_denied() {
+    let config = "authorization { users: [{user: me, password: secret, permissions: {publish: {deny: [closed]}}}] }";
+    let Some(server) = Server::start_with(ServerKind::Nats, ServerOptions { tls_name: None, config }) else { return };
+    let net = Net::new();
+    let _nats = net.forward("nats", 4222, server.port());
+    let _publisher = running(&net, 2, "brokers3", env("NATS_URL=nats://me:secret@nats subscriptions=a")).await;
+    script(&net, 2, &[("send closed x", "AccessDenied"), ("send open x", "Ok")]).await;
+}
+
+#[tokio::test]
 async fn nats_publishers_and_subscribers_follow_a_name_to_another_server() {
     let [Some(old), Some(new)] = [ServerKind::Nats; 2].map(Server::start) else { return };
     let net = Net::new();

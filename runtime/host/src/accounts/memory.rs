@@ -13,6 +13,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use dhow_health::phrase::Phrase;
 use dhow_heap::{Kind, Owner};
 use dhow_runtime_contract::MemoryInUse;
 use parking_lot::Mutex;
@@ -59,7 +60,7 @@ pub struct OutOfMemory {
 
 /// The node has not enough memory for all, and this container has to end for the others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the node ran out of memory: the container was using {held} bytes, and its request is {request}")]
+#[error("{}: the container was using {held} bytes, and its request is {request}", Phrase::NodeOutOfMemory)]
 pub struct NodeOutOfMemory {
     /// What its instances held, with what they waited for.
     pub held: u64,

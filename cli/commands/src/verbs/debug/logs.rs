@@ -1,5 +1,6 @@
 //! `dhow logs`: prints container logs.
 
+mod compat;
 mod search;
 
 use crate::kube::{Global, Session, escape, items, name_of, pod_name};

@@ -110,11 +110,7 @@ impl Checker {
             }
             let path = path.field("messageExpression");
             match compile(&env, message, &Type::String) {
-                Err(words) => {
-                    let words =
-                        if words.starts_with("compilation") { format!("messageExpression {words}") } else { words };
-                    self.faults.push(Fault::invalid(path, shown(rule), words));
-                }
+                Err(words) => self.faults.push(Fault::invalid(path, shown(rule), words)),
                 Ok(program) => self.cost(&path, "estimated messageExpression cost", &program, &decl, 1),
             }
         }

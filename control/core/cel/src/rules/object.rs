@@ -187,8 +187,8 @@ impl Run {
                     self.verdict.faults.push(refuse(words));
                     return Err(Spent);
                 }
-                Err(Error::Failed(why)) => {
-                    let words = match why.starts_with("no such overload") {
+                Err(why) => {
+                    let words = match why == Error::NoOverload {
                         true => format!(
                             "'{why}': call arguments did not match a supported operator, function or macro signature for \
                              rule: {}",

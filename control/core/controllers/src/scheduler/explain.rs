@@ -1,7 +1,7 @@
 //! Explains to users which nodes fit a Pod and how they score, using the scheduler's own rules.
 
 use super::account::NodeInfo;
-use super::filter::{self, Case};
+use super::filter::{self, Case, Reason};
 use super::needs::Needs;
 use super::pod_topology::PodTopology;
 use super::{Scheduler, score, volumes};
@@ -71,12 +71,13 @@ pub fn explain(config: &Config, now: Time, objects: &[(&str, Tree)], pod: (&str,
 }
 
 /// What the words of a refusal leave out: the amounts, or the taint.
-fn detail(case: &Case<'_>, node: &NodeInfo<'_>, reason: &str) -> String {
-    if reason.contains("untolerated taint") {
+fn detail(case: &Case<'_>, node: &NodeInfo<'_>, reason: &Reason) -> String {
+    if *reason == Reason::UntoleratedTaint {
         let words = |Taint { key, value, effect, .. }: &Taint| format!(" ({key}={value}:{effect})");
         return filter::unbearable_taint(case, node).map(words).unwrap_or_default();
     }
-    let Some(resource) = reason.strip_prefix("Insufficient ") else { return String::new() };
+    let Reason::Insufficient(resource) = reason else { return String::new() };
+    let resource: &str = resource;
     let asked = &case.needs.requests;
     let has = &node.node.allocatable;
     let used = node.used;

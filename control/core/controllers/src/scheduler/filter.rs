@@ -4,6 +4,7 @@ mod affinity;
 mod fit;
 mod host_ports;
 mod pod_affinity;
+mod reason;
 mod taints;
 mod topology_spread;
 mod unschedulable;
@@ -11,11 +12,11 @@ mod volumes;
 
 use super::account::NodeInfo;
 use super::needs::Needs;
-use super::pod_topology::{AFFINITY_UNMET, PodTopology, TOPOLOGY_LABEL_MISSING};
+use super::pod_topology::PodTopology;
 use crate::views::Resources;
-use std::borrow::Cow;
 
 pub(super) use affinity::fits as fits_affinity;
+pub(super) use reason::Reason;
 pub(super) use taints::unbearable as unbearable_taint;
 
 /// The input of a rule.
@@ -23,9 +24,6 @@ pub(super) struct Case<'a> {
     pub(super) needs: &'a Needs,
     pub(super) near: &'a PodTopology,
 }
-
-/// Why a node refuses a pod, in the words of the event. Thousands of nodes may refuse one pod, and most say the same.
-pub(super) type Reason = Cow<'static, str>;
 
 /// A rule: appends the reasons why the pod cannot go to the node. Its name is that of Kubernetes' plugin.
 type Rule = (&'static str, fn(&Case<'_>, &NodeInfo<'_>, &mut Vec<Reason>));
@@ -66,10 +64,10 @@ pub(super) fn all_reasons(case: &Case<'_>, node: &NodeInfo<'_>) -> Vec<(&'static
 
 /// Whether a node that refuses the pod for these reasons might take it if other pods left.
 pub(super) fn could_come_free(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &[Reason]) -> bool {
-    if reasons.iter().any(|reason| reason == volumes::IN_USE) {
+    if reasons.contains(&Reason::ClaimInUse) {
         return true;
     }
-    let is_lasting = |reason: &Reason| [AFFINITY_UNMET, TOPOLOGY_LABEL_MISSING].contains(&&**reason);
+    let is_lasting = |reason: &Reason| matches!(reason, Reason::PodAffinityUnmet | Reason::TopologyLabelMissing);
     !reasons.iter().any(is_lasting) && takes_when_empty(case.needs, node)
 }
 

@@ -3,6 +3,7 @@
 //! The counts are computed once per template, and updated as each Pod is placed.
 
 use super::account::{Account, Domain, Domains, NodeInfo};
+use super::filter::Reason;
 use super::needs::Needs;
 use super::regions::{Region, Regions, Scope};
 use crate::cache::Cache;
@@ -10,11 +11,6 @@ use crate::views::{Label, Neighbours, Pod, PodTerm, Spread, resource};
 use dhow_state::Key;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The refusals that no leaving pod changes.
-pub(super) const AFFINITY_UNMET: &str = "node(s) didn't match pod affinity rules";
-pub(super) const TOPOLOGY_LABEL_MISSING: &str =
-    "node(s) didn't match pod topology spread constraints (missing required label)";
 
 /// Templates whose surroundings are kept. When more take turns, some are counted anew.
 const KNOWN_MAX: usize = 16;
@@ -186,7 +182,7 @@ impl PodTopology {
     }
 
     /// Why affinity or anti-affinity keeps the pod off a node.
-    pub(super) fn affinity_fault(&self, node: &NodeInfo<'_>) -> Option<&'static str> {
+    pub(super) fn affinity_fault(&self, node: &NodeInfo<'_>) -> Option<Reason> {
         if let Some(rules) = self.rules.as_deref() {
             let has = |(term, domains): (&PodTerm, &Domains)| {
                 node.domain(&term.topology_key).is_some_and(|domain| domains.contains_key(&domain))
@@ -196,17 +192,17 @@ impl PodTopology {
                 has((term, domains)) || (is_first && node.domain(&term.topology_key).is_some())
             };
             if !rules.affinity.iter().zip(&self.affinity).all(joins) {
-                return Some(AFFINITY_UNMET);
+                return Some(Reason::PodAffinityUnmet);
             }
             if rules.anti_affinity.iter().zip(&self.anti_affinity).any(has) {
-                return Some("node(s) didn't match pod anti-affinity rules");
+                return Some("node(s) didn't match pod anti-affinity rules".into());
             }
         }
         let is_forbidden = |(key, domains): (&String, &BTreeSet<Domain>)| {
             node.domain(key).is_some_and(|domain| domains.contains(&domain))
         };
         let faults = self.forbidden.iter().any(is_forbidden);
-        faults.then_some("node(s) didn't satisfy existing pods anti-affinity rules")
+        faults.then(|| "node(s) didn't satisfy existing pods anti-affinity rules".into())
     }
 
     /// The spread constraints that are a must, or those that are not, with what they count.
@@ -216,14 +212,14 @@ impl PodTopology {
     }
 
     /// Why a spread constraint keeps the pod off a node.
-    pub(super) fn spread_fault(&self, node: &NodeInfo<'_>) -> Option<&'static str> {
+    pub(super) fn spread_fault(&self, node: &NodeInfo<'_>) -> Option<Reason> {
         self.levels(true).find_map(|(rule, level)| {
             let Some(domain) = node.domain(&rule.topology_key) else {
-                return Some(TOPOLOGY_LABEL_MISSING);
+                return Some(Reason::TopologyLabelMissing);
             };
             let count = level.domains.get(&domain).copied().unwrap_or(0) + level.own;
             (count - level.least(rule) > rule.max_skew)
-                .then_some("node(s) didn't match pod topology spread constraints")
+                .then(|| "node(s) didn't match pod topology spread constraints".into())
         })
     }
 

@@ -134,7 +134,7 @@ impl Simulation<'_> {
         let near = self.near(&needs, pod);
         let reasons = self.reasons(&Case { needs: &needs, near: &near }, node);
         self.known.keep(&needs, pod, near);
-        reasons.into_iter().map(Reason::into_owned).collect()
+        reasons.iter().map(Reason::to_string).collect()
     }
 
     /// Returns the shares of processor and memory, in thousandths, that pods request of a node.

@@ -3,7 +3,7 @@
 use crate::storage::{by_hand, claim, class, mounting, node_of, node_of_volume, state_of};
 use crate::world::World;
 use dhow_api::{Tree, meta};
-use dhow_controllers::{Propagation, SNAPSHOT_GROUP};
+use dhow_controllers::{Propagation, SNAPSHOT_GROUP, WriteFault};
 use dhow_replication::transfer::{Place, SnapshotHandle, Source, Transfer};
 use serde_json::json;
 
@@ -120,7 +120,7 @@ fn a_snapshot_is_taken_restored_and_removed_across_changes_of_the_leader() {
 #[test]
 fn nothing_is_ready_or_bound_until_its_copy_succeeds() {
     let mut world = world(1);
-    world.refuse_transfers = Some("the disk is full".into());
+    world.refuse_transfers = Some(WriteFault::Other("the disk is full".into()));
     let source = json!({"kind": "PersistentVolumeClaim", "name": "data"});
     world.create(claim("clone", json!({"storageClassName": "now", "dataSourceRef": source})));
     world.create(mounting("reader", "clone"));
@@ -218,13 +218,13 @@ fn a_snapshot_is_ready_only_while_its_data_exists_and_is_never_taken_again() {
     world.settle();
     assert_eq!(status(&world, "s"), taken);
 
-    world.refuse_transfers = Some("the node is not connected yet".into());
+    world.refuse_transfers = Some(WriteFault::Other("the node is not connected yet".into()));
     world.change_leader();
     world.settle();
     assert_eq!(status(&world, "s"), taken);
     world.refuse_transfers = None;
     world.pass(40_000);
-    world.refuse_transfers = Some(dhow_controllers::NO_SNAPSHOT.into());
+    world.refuse_transfers = Some(WriteFault::SnapshotMissing("node n1 has no snapshot".into()));
     world.pass(600_000);
     is_unready(&world, "has no snapshot");
     world.refuse_transfers = None;
@@ -312,7 +312,7 @@ fn a_restore_avoids_agents_without_snapshots_and_a_removed_node_keeps_no_snapsho
     remove(&mut world, CLAIMS, "copy");
 
     let node = only_handle(&world).node;
-    world.refuse_transfers = Some("the node is not connected".into());
+    world.refuse_transfers = Some(WriteFault::Other("the node is not connected".into()));
     world.delete(SNAPSHOTS, "default", "s", Propagation::Background);
     world.pass(5_000);
     assert_eq!((world.list(SNAPSHOTS).len(), world.events("SnapshotDeleteError").len()), (1, 1));

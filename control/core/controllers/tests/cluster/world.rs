@@ -42,7 +42,7 @@ pub(crate) struct World {
     /// The transfers that nodes were asked for.
     pub(crate) transfers: Vec<dhow_replication::transfer::Transfer>,
     /// The fault with which transfers fail.
-    pub(crate) refuse_transfers: Option<String>,
+    pub(crate) refuse_transfers: Option<WriteFault>,
     /// Results that have not been handed back, in any order.
     results: Vec<(WriteId, Result<Option<Revision>, WriteFault>)>,
     /// Nodes whose agents are gone.
@@ -397,7 +397,7 @@ impl World {
             }
             Write::AfterTransfer { transfer, then } => {
                 self.transfers.push(*transfer);
-                self.refuse_transfers.clone().map_or_else(|| self.carry_out(*then), |why| Err(WriteFault::Other(why)))
+                self.refuse_transfers.clone().map_or_else(|| self.carry_out(*then), Err)
             }
             Write::OrderCertificate { order } => self.order_certificate(&order),
             Write::UpdateStatus { tree } => self.update_status(tree),

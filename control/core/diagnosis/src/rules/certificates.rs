@@ -8,6 +8,7 @@ use crate::text::some;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::{Tree, meta};
+use dhow_health::phrase::Phrase;
 use dhow_pki::{Identity, ServerCert, certificate_info_pem, dns_names_of};
 use dhow_types::Time;
 use std::collections::BTreeSet;
@@ -49,7 +50,11 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             }
         };
         if let Some(problem) = problem {
-            let order = cluster.warnings_of(owner).into_iter().map(message).find(|text| text.contains("cannot issue"));
+            let order = cluster
+                .warnings_of(owner)
+                .into_iter()
+                .map(message)
+                .find(|text| Phrase::CertificateNotIssued.is_in(text));
             found.add(owner, problem.evidence(order).view(View::Events));
         }
     }

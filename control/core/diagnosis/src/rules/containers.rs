@@ -4,7 +4,8 @@ use crate::report::{Output, Problem, Ref, View};
 use crate::snapshot::{Snapshot, message};
 use crate::text::{count, quoted, sentence};
 use dhow_api::{Tree, meta, site};
-use dhow_health::pull::PullReason;
+use dhow_health::phrase::{Phrase, split_backtrace};
+use dhow_health::pull::{self, PullReason};
 use dhow_health::start;
 use dhow_health::start_reason::StartReason;
 
@@ -131,8 +132,7 @@ impl Container<'_> {
     }
 
     fn pull_failure(&self, reason: &str, message: &str) -> Problem {
-        let (cause, typed) = PullReason::detach(message.rsplit_once("ErrImagePull: ").map_or(message, |(_, it)| it));
-        let cause = cause.split_once("; push a Wasm").map_or(cause, |(cause, _)| cause);
+        let (cause, typed) = pull::cause(message);
         let push = format!("`dhow push FILE.wasm {}`", quoted(self.spec["image"].as_str().unwrap_or("NAME:TAG")));
         let next = match (reason, typed) {
             ("InvalidImageName", _) => "Correct the image's name.",
@@ -166,7 +166,7 @@ impl Container<'_> {
             cannot_start(detail)
         } else if end["reason"] == "Evicted" {
             evicted(detail)
-        } else if end["reason"] == "OOMKilled" && detail.starts_with("the node ran out of memory") {
+        } else if end["reason"] == "OOMKilled" && Phrase::NodeOutOfMemory.begins(detail) {
             problem("OutOfMemory", View::Metrics).cause(format!("{name} was killed because {detail}.")).next(
                 "Raise `resources.requests.memory` to what it uses, limit the node's other containers, or add a node.",
             )
@@ -215,30 +215,36 @@ impl Container<'_> {
 
     /// Returns the code, the event's message and the next step for a probe or a hook that stops the container.
     fn failed_check(&self) -> Option<(&'static str, &str, &'static str)> {
-        const NO_COMMAND: &str = "An image has one program. Probe it with `httpGet`, `tcpSocket` or `grpc` instead.";
-        const CHECKS: [(&str, &str, &str); 5] = [
-            ("Liveness probe failed: the image has no command", "LivenessProbeFailed", NO_COMMAND),
-            ("Startup probe failed: the image has no command", "StartupProbeFailed", NO_COMMAND),
-            (
-                "Liveness probe failed",
-                "LivenessProbeFailed",
-                "Check that the liveness probe's port and path match the program. If it starts slowly, add a startup probe.",
-            ),
-            (
-                "Startup probe failed",
-                "StartupProbeFailed",
-                "Check that the startup probe's port and path match the program, or raise its `failureThreshold`.",
-            ),
-            ("PostStartHook failed", "HookFailed", "Correct or remove `lifecycle.postStart`."),
-        ];
         let field = format!("{{{}}}", self.name);
         let mut own =
             self.events.iter().filter(|event| meta::text(event, "involvedObject.fieldPath").ends_with(&field));
         own.find_map(|event| {
-            let (_, code, next) = CHECKS.into_iter().find(|(words, ..)| message(event).contains(words))?;
+            let (code, next) = stopping_check(event)?;
             Some((code, message(event), next))
         })
     }
+}
+
+/// Returns the code and the next step if an event reports a probe or a hook whose failure stops its container.
+fn stopping_check(event: &Tree) -> Option<(&'static str, &'static str)> {
+    const NO_COMMAND: &str = "An image has one program. Probe it with `httpGet`, `tcpSocket` or `grpc` instead.";
+    const PROBES: [(Phrase, &str, &str); 2] = [
+        (
+            Phrase::LivenessProbeFailed,
+            "LivenessProbeFailed",
+            "Check that the liveness probe's port and path match the program. If it starts slowly, add a startup probe.",
+        ),
+        (
+            Phrase::StartupProbeFailed,
+            "StartupProbeFailed",
+            "Check that the startup probe's port and path match the program, or raise its `failureThreshold`.",
+        ),
+    ];
+    if event["reason"] == "FailedPostStartHook" {
+        return Some(("HookFailed", "Correct or remove `lifecycle.postStart`."));
+    }
+    let (_, code, next) = PROBES.into_iter().find(|(phrase, ..)| phrase.is_in(message(event)))?;
+    Some((code, if Phrase::NoCommand.is_in(message(event)) { NO_COMMAND } else { next }))
 }
 
 fn was_stopped(end: &Tree) -> bool {
@@ -263,13 +269,15 @@ fn cannot_start(message: &str) -> Problem {
 
 /// Returns the place and the reason of the trap in a termination message, as the end of a sentence.
 fn trap(message: &str) -> Option<String> {
-    let bare = message.starts_with("wasm trap").then_some((message, ""));
-    let (reason, backtrace) = message.split_once("\nwasm backtrace:\n").or(bare)?;
-    let place = backtrace.lines().find_map(|line| {
-        let frame = line.trim().trim_start_matches(|char: char| char.is_ascii_digit()).trim_start_matches(": ");
+    let (reason, frames) = split_backtrace(message);
+    if frames.is_empty() && !Phrase::Trap.begins(message) {
+        return None;
+    }
+    let place = frames.into_iter().find_map(|frame| {
         let (name, location) = frame.split_at(frame.rfind(" at ").unwrap_or(frame.len()));
         let is_runtime = RUNTIME_FRAMES.iter().any(|start| name.trim_start_matches('<').starts_with(start));
         (!is_runtime && name != "abort").then(|| format!(" in `{name}`{location}"))
     });
-    Some(format!("{}: {}", place.unwrap_or_default(), reason.trim_start_matches("wasm trap: ")))
+    let reason = reason.trim_start_matches(&format!("{}: ", Phrase::Trap));
+    Some(format!("{}: {reason}", place.unwrap_or_default()))
 }

@@ -1,5 +1,6 @@
 //! Control nodes: the leader, their own reports (disks, clocks, backups), versions, hardening and the cluster's CA.
 
+use crate::compat;
 use crate::findings::Findings;
 use crate::report::{Problem, Ref};
 use crate::snapshot::{Gap, Snapshot};
@@ -68,7 +69,7 @@ pub fn control_problems(status: &Tree) -> Vec<Problem> {
         let reported = meta::list(member, "problems");
         let object = Ref { kind: "ControlNode".into(), name: name.into(), ..Ref::default() };
         for text in reported.iter().filter_map(Tree::as_str) {
-            let code = if text.contains("backup") { "BackupFailed" } else { "ControlNodeProblem" };
+            let code = if is_of_backups(member, text) { "BackupFailed" } else { "ControlNodeProblem" };
             let problem = Problem::warning(code, format!("Control node {name} has a problem"))
                 .cause(format!("On control node {name}: {text}"))
                 .next("Correct that on the control node. Its log has the details.");
@@ -115,4 +116,11 @@ pub(super) fn releases(status: &Tree) -> BTreeSet<(u32, u32)> {
 pub(super) fn release(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.split('.').map(|number| number.parse().ok());
     numbers.next()?.zip(numbers.next()?)
+}
+
+fn is_of_backups(member: &Tree, problem: &str) -> bool {
+    match member["backupProblems"].as_array() {
+        Some(listed) => listed.iter().any(|it| it == problem),
+        None => compat::problems::is_of_backups(problem),
+    }
 }

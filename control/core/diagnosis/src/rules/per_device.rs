@@ -7,6 +7,7 @@ use crate::snapshot::{Snapshot, message};
 use crate::text::{count, some};
 use dhow_api::kinds::per_device::{self, CHOSEN, Device, Entry};
 use dhow_api::{Tree, meta, site};
+use dhow_health::phrase::Phrase;
 use std::collections::BTreeSet;
 
 const MISSING: &str = "MissingForNode";
@@ -67,7 +68,7 @@ fn missing(
     let problem = Problem::error(MISSING, "");
     if entry.resource == per_device::CLAIMS {
         // The controller creates a claim at once, unless that is refused. It then retries only the first one.
-        let is_refusal = |event: &&Tree| message(event).starts_with("Error creating claim ");
+        let is_refusal = |event: &&Tree| Phrase::ClaimRefused.begins(message(event));
         let refusal = cluster.warnings_of(set).into_iter().find(is_refusal)?;
         return found.lacks(cluster, "PersistentVolumeClaim", namespace, used).then(|| {
             problem

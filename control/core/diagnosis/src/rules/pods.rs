@@ -9,6 +9,7 @@ use crate::snapshot::{Snapshot, condition, message};
 use crate::text::quoted;
 use dhow_api::{Tree, meta, site};
 use dhow_controllers::ObservedPod;
+use dhow_health::phrase::{Container, Phrase};
 use dhow_health::work::{self, Outcomes, Work};
 use dhow_health::{Health, start};
 
@@ -250,7 +251,7 @@ fn failing_work(pod: &Tree) -> Option<Problem> {
             "Its outgoing requests fail",
             "Repair what the last error names: the address, the server or a grant. For 401 or 403, check the credentials, or the role of the ServiceAccount.",
         ),
-        Work::Connections if message(state).contains("does not accept") => (
+        Work::Connections if Phrase::NotAccepting.is_in(message(state)) => (
             "ConnectionsRefused",
             "Connections are not accepted",
             "The program hangs or is overloaded. Read its log, and add a liveness probe or more replicas.",
@@ -261,7 +262,7 @@ fn failing_work(pod: &Tree) -> Option<Problem> {
             "Check that the program listens on its `containerPort`, and on `0.0.0.0` rather than `127.0.0.1`.",
         ),
     };
-    let named = |spec: &&Tree| message(state).contains(&format!(" container {} ", meta::text(spec, "name")));
+    let named = |spec: &&Tree| Container(meta::text(spec, "name")).is_in(message(state));
     let container = containers::specs(pod).find(named).or(meta::list(pod, "spec.containers").first());
     let output = container.map(|spec| Output { container: meta::text(spec, "name").to_owned(), previous: false });
     let problem = Problem::error(code, title).error_if(health == Health::Failing).stated_in(state);
@@ -271,15 +272,15 @@ fn failing_work(pod: &Tree) -> Option<Problem> {
 fn unsubscribed(pod: &Tree) -> Option<Problem> {
     let state = condition(pod, "dhow.dev/SubscriptionLost", "True")?;
     let (title, next) = match message(state) {
-        why if why.contains("cannot be set aside") => (
+        why if Phrase::NotSetAside.is_in(why) => (
             "A failing message holds up the others",
             "Repair the handler or free the node's disk, or remove files from /var/run/set-aside with `dhow exec`.",
         ),
-        why if why.contains("another client may be using the ID") => (
+        why if Phrase::ClientIdTaken.is_in(why) => (
             "Another client may have its MQTT client ID",
             "Look for that ID in the broker's log. Give each cluster, and each node that runs the workload, its own `client_id`.",
         ),
-        why if why.contains("has lost the session") => (
+        why if Phrase::SessionLost.is_in(why) => (
             "Its MQTT session was cleared, and messages may be lost",
             "Check the broker's persistence, and look in its log for another client with the same ID or user. The Pod has subscribed again.",
         ),

@@ -4,19 +4,15 @@ use super::workloads;
 use crate::findings::Findings;
 use crate::report::{Problem, Ref, View};
 use crate::snapshot::{Snapshot, condition, message};
-use crate::text::{advice, count};
+use crate::text::count;
 use dhow_api::{Tree, meta};
+use dhow_health::phrase::Phrase;
 
 /// New Pods have no metrics for a few of the autoscaler's rounds.
 const METRICS_GRACE_MS: u64 = 60_000;
 
 const CHECK_METRICS: &str =
     "Check its metrics, and that its Pods are ready. Only agents from 0.6 on measure a server on its own sockets.";
-const STEPS: [(&str, &str); 3] = [
-    ("current scale", "Correct `scaleTargetRef`, or create the workload."),
-    ("missing request", "Set that request on every container of the workload."),
-    ("multiple hpas", "Keep one autoscaler for these Pods."),
-];
 
 pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
     for scaler in cluster.all("HorizontalPodAutoscaler") {
@@ -40,8 +36,7 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
 fn fold_into_target(cluster: &Snapshot, found: &mut Findings, scaler: &Tree) -> bool {
     let [kind, name] = ["kind", "name"].map(|field| meta::text(&scaler["spec"]["scaleTargetRef"], field));
     let Some(target) = cluster.get(kind, meta::namespace(scaler), name) else { return false };
-    let lacks_metrics =
-        condition(scaler, "ScalingActive", "False").is_some_and(|state| advice(message(state), &STEPS).is_none());
+    let lacks_metrics = condition(scaler, "ScalingActive", "False").is_some_and(|state| repair(state).is_none());
     let is_down = |cause: &mut Problem| cause.is_crash() || !workloads::is_ready(target);
     let is_effect = lacks_metrics && found.explaining(&Ref::of(target)).is_some_and(is_down);
     is_effect && found.fold(Ref::of(scaler), &Ref::of(target)).is_some()
@@ -50,7 +45,7 @@ fn fold_into_target(cluster: &Snapshot, found: &mut Findings, scaler: &Tree) -> 
 fn autoscaler(cluster: &Snapshot, scaler: &Tree) -> Option<Problem> {
     let inactive = condition(scaler, "ScalingActive", "False").filter(|state| state["reason"] != "ScalingDisabled");
     if let Some(state) = condition(scaler, "AbleToScale", "False").or(inactive) {
-        let step = advice(message(state), &STEPS);
+        let step = repair(state);
         let is_lasting = step.is_some() || cluster.age_ms(state, "lastTransitionTime") >= METRICS_GRACE_MS;
         let problem = Problem::error("AutoscalerFailed", "The autoscaler cannot scale").stated_in(state);
         return is_lasting.then(|| problem.next(step.unwrap_or(CHECK_METRICS)));
@@ -59,4 +54,16 @@ fn autoscaler(cluster: &Snapshot, scaler: &Tree) -> Option<Problem> {
     let problem = Problem::warning("AutoscalerAtMaximum", "The autoscaler is at its maximum")
         .cause(format!("The load needs more than {}.", count(meta::int(scaler, "spec.maxReplicas")?, "replica")));
     Some(problem.next("Raise `maxReplicas`, or the target of its metric."))
+}
+
+/// Returns the next step if a condition blames the autoscaler's settings or its target, and not a lack of metrics.
+fn repair(state: &Tree) -> Option<&'static str> {
+    match meta::text(state, "reason") {
+        "FailedGetScale" => Some("Correct `scaleTargetRef`, or create the workload."),
+        "AmbiguousSelector" => Some("Keep one autoscaler for these Pods."),
+        _ if Phrase::MissingRequest.is_in(message(state)) => {
+            Some("Set that request on every container of the workload.")
+        }
+        _ => None,
+    }
 }

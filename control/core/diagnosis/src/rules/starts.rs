@@ -5,6 +5,7 @@ use crate::report::{Output, Problem, View};
 use crate::snapshot::{Snapshot, condition, message};
 use dhow_api::{Tree, meta, site};
 use dhow_controllers::ObservedPod;
+use dhow_health::phrase::Phrase;
 use dhow_health::start;
 
 /// Failures of a misdirected readiness probe that are reported even while the Pod may still start.
@@ -29,12 +30,12 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
             return Some(problem);
         }
         let next = match message(event) {
-            text if text.contains("has no answer yet") && start::is_in_time(pod, cluster.now) => return None,
-            text if text.contains("PodCertificateRequest") => {
+            text if Phrase::SignerSilent.is_in(text) && start::is_in_time(pod, cluster.now) => return None,
+            text if Phrase::CertificateRequest.is_in(text) => {
                 "Check the controller of the signer that the volume names."
             }
-            text if text.contains("ClusterTrustBundle") => "Create a ClusterTrustBundle that the volume selects.",
-            text if text.contains("cannot generate") => "Change the volume's `keyType`.",
+            text if Phrase::TrustBundle.is_in(text) => "Create a ClusterTrustBundle that the volume selects.",
+            text if Phrase::UnsupportedKeyType.is_in(text) => "Change the volume's `keyType`.",
             _ => "Create the ConfigMap, Secret or claim that the volume names, or correct the volume.",
         };
         let problem = Problem::error("MountFailed", "A volume cannot be mounted").stated_in(event);
@@ -43,8 +44,9 @@ pub(super) fn not_ready(cluster: &Snapshot, view: ObservedPod<'_>, pod: &Tree, e
     let probe = events.iter().find(|event| event["reason"] == "Unhealthy");
     let is_misdirected = probe.is_some_and(|event| {
         meta::int(event, "count") >= Some(PROBE_FAILURES_MIN)
-            && message(event).starts_with("Readiness")
-            && (message(event).ends_with("statuscode: 404") || containers::specs(pod).any(probes_undeclared_port))
+            && Phrase::ReadinessProbeFailed.begins(message(event))
+            && (Phrase::StatusCode.after(message(event)) == Some("404")
+                || containers::specs(pod).any(probes_undeclared_port))
     });
     let is_foreign = pod["spec"]["nodeName"].is_null() && !view.is_ours_to_schedule();
     let is_in_time = if is_foreign { super::is_new(cluster, pod) } else { start::is_in_time(pod, cluster.now) };

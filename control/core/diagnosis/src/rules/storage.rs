@@ -7,6 +7,7 @@ use crate::snapshot::{Snapshot, condition, message};
 use crate::text::quoted;
 use dhow_api::{Tree, meta};
 use dhow_health::claim::{Usage, size_of};
+use dhow_health::phrase::{MissingData, Phrase};
 use dhow_health::{Health, damage};
 use dhow_replication::{RECORD_ANNOTATION, Record};
 use dhow_types::ColdSort as _;
@@ -108,8 +109,7 @@ fn in_offline_site(cluster: &Snapshot, found: &mut Findings, claim: &Tree) -> Op
 
 /// Explains a `FailedMount` event about a local volume whose directory is gone, as on a replaced machine.
 pub(super) fn missing_data(cluster: &Snapshot, pod: &Tree, event: &Tree) -> Option<Problem> {
-    let (_, rest) = message(event).split_once("the data of PersistentVolume `")?;
-    let (volume, _) = rest.split_once("` is missing on this node")?;
+    let MissingData(volume) = MissingData::find(message(event))?;
     let node = meta::text(pod, "spec.nodeName");
     let claim =
         cluster.within("PersistentVolumeClaim", meta::namespace(pod)).find(|it| it["spec"]["volumeName"] == volume);
@@ -194,7 +194,7 @@ fn unbound(cluster: &Snapshot, claim: &Tree) -> Option<Problem> {
     }
     let name = meta::text(claim, "spec.storageClassName");
     let class = cluster.get("StorageClass", "", name);
-    let is_outdated = |event: &Tree| class.is_some() && message(event).starts_with("storageclass.");
+    let is_outdated = |event: &Tree| class.is_some() && Phrase::StorageClass.begins(message(event));
     let event = cluster.warnings_of(claim).into_iter().find(|event| !is_outdated(event));
     let is_awaited = class.is_some_and(|class| class["volumeBindingMode"] != "WaitForFirstConsumer")
         || meta::annotation(claim, "volume.kubernetes.io/selected-node").is_some();
@@ -240,7 +240,7 @@ fn copies(claim: &Tree) -> impl Iterator<Item = Problem> {
     });
     let moving = condition(claim, "Moving", "False").map(|state| {
         // A `local` volume that has moved once keeps this condition for faults of its only copy.
-        if meta::text(state, "message").contains("is missing or damaged") {
+        if Phrase::OnlyCopyLost.is_in(message(state)) {
             return Problem::error("VolumeUnavailable", "The volume is unavailable").stated_in(state).next(
                 "If `dhow volume list` shows no other copy, restore the data with `dhow restore BACKUP --volumes`.",
             );

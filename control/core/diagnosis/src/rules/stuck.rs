@@ -4,6 +4,7 @@ use super::containers;
 use crate::report::{Output, Problem, View};
 use crate::snapshot::{condition, message};
 use dhow_api::{Tree, meta};
+use dhow_health::phrase::Container;
 use dhow_health::stuck::{CONDITION, Verdict};
 
 /// Explains a server that is stuck. Its failed requests and probes follow from that.
@@ -24,7 +25,7 @@ pub(super) fn long_computation(pod: &Tree) -> Option<Problem> {
 fn explain(pod: &Tree, verdict: Verdict, problem: impl FnOnce() -> Problem) -> Option<Problem> {
     let state = condition(pod, CONDITION, "True").filter(|state| state["reason"] == verdict.reason())?;
     let mut names = containers::specs(pod).map(|spec| meta::text(spec, "name"));
-    let container = names.find(|name| message(state).starts_with(&format!("Container {name} ")));
+    let container = names.find(|name| Container(name).begins(message(state)));
     let output = container.map(|name| Output { container: name.to_owned(), previous: false });
     Some(Problem { output, ..problem().stated_in(state).view(View::Logs) })
 }

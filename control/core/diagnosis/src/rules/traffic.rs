@@ -5,16 +5,15 @@ use crate::findings::Findings;
 use crate::kinds::{ROUTES, WORKLOADS};
 use crate::report::{Problem, Ref, Severity};
 use crate::snapshot::{Gap, Snapshot};
-use crate::text::{advice, count, some};
+use crate::text::{count, some};
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
+use dhow_health::proxy::ProxyFault;
 use dhow_health::work::Outcomes;
 use std::collections::BTreeMap;
 
 /// How long a failure is reported after it last occurred.
 const RECENT_S: f64 = 60.0;
-/// The prefix of the proxy's reason for rejecting one client.
-const RATE_LIMITED: &str = "your address";
 
 /// The families with the count of failures, the age of the last one, and for the proxy the recent failures and successes.
 const DENIALS: [&str; 2] = ["dhow_traffic_denied_total", "dhow_traffic_last_denial_age_seconds"];
@@ -23,13 +22,6 @@ const PROXY_ERRORS: [&str; 4] = [
     "dhow_ingress_last_error_age_seconds",
     "dhow_ingress_recent_errors",
     "dhow_ingress_recent_passed",
-];
-
-const STEPS: [(&str, &str); 4] = [
-    (RATE_LIMITED, "If these clients are welcome, raise the route's limits."),
-    ("reachable", "Check that the program listens on the Service's `targetPort`, and that no NetworkPolicy blocks it."),
-    ("in time", "Find out why the program is slow, or raise the route's timeout, as long polls need."),
-    ("did not respond", "Read the program's log, and check that it speaks the protocol that the route expects."),
 ];
 
 /// A series, summed over all nodes.
@@ -91,7 +83,7 @@ impl Failures<'_> {
 
     fn severity(&self) -> Severity {
         match self.work {
-            _ if self.label("reason").starts_with(RATE_LIMITED) => Severity::Note,
+            _ if ProxyFault::of_label(self.label("reason")).is_some_and(ProxyFault::is_rejection) => Severity::Note,
             Some(work) => Severity::of(work),
             None => {
                 Severity::of(Outcomes { succeeded: 0, failed: u64::from(self.total as u32) }).max(Severity::Warning)
@@ -151,7 +143,7 @@ fn proxy_error(cluster: &Snapshot, found: &mut Findings, errors: &Failures<'_>) 
         .cause(cause)
         .evidence([evidence])
         .evidence(ports)
-        .next(advice(reason, &STEPS).unwrap_or("Check the route's backends and their Pods."));
+        .next(next_step(ProxyFault::of_label(reason)));
     if !problem.is_note() {
         problem.affects.extend(backends.into_iter().chain(service).filter(|other| *other != subject));
     }
@@ -224,5 +216,21 @@ fn denial(cluster: &Snapshot, found: &mut Findings, denied: &Failures<'_>) {
     found.add_to(subject.clone(), problem);
     for problem in found.of(&subject).iter_mut().filter(|problem| problem.code == "ConnectionDenied") {
         problem.note(&format!("From {} to {} on {port}: {}.", from.name, to.name, denied.describe("attempt")));
+    }
+}
+
+fn next_step(fault: Option<ProxyFault>) -> &'static str {
+    match fault {
+        Some(ProxyFault::RateLimited | ProxyFault::AddressDenied) => {
+            "If these clients are welcome, raise the route's limits."
+        }
+        Some(ProxyFault::Unreachable) => {
+            "Check that the program listens on the Service's `targetPort`, and that no NetworkPolicy blocks it."
+        }
+        Some(ProxyFault::Late) => "Find out why the program is slow, or raise the route's timeout, as long polls need.",
+        Some(ProxyFault::Broken) => {
+            "Read the program's log, and check that it speaks the protocol that the route expects."
+        }
+        None => "Check the route's backends and their Pods.",
     }
 }

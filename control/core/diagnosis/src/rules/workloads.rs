@@ -4,9 +4,10 @@ use crate::findings::Findings;
 use crate::kinds::WORKLOADS;
 use crate::report::{Problem, Ref, Severity, View};
 use crate::snapshot::{Snapshot, condition, event_time, message};
-use crate::text::{advice, quoted};
+use crate::text::quoted;
 use dhow_api::cron::{Schedule, Zone};
 use dhow_api::{Tree, meta};
+use dhow_health::phrase::Phrase;
 use dhow_types::Time;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,6 +17,7 @@ const AFTER_ROLLOUT_MS: u64 = 30 * 60_000;
 /// A Job is named after its minute, so a CronJob with a more frequent schedule may create only one in this time.
 const JOB_GAP_MS: u64 = 60_000;
 
+/// A condition keeps only the message of a refusal. These lower-case keywords are from Kubernetes' wording, except the first.
 const REFUSAL_STEPS: [(&str, &str); 10] = [
     (
         "the store has no room",
@@ -175,17 +177,20 @@ fn latest_refusals(cluster: &Snapshot) -> BTreeMap<&str, Problem> {
     let refused = cluster.all("ReplicaSet").filter_map(|set| {
         let since = meta::time(condition(set, "ReplicaFailure", "True")?, "lastTransitionTime");
         let event = cluster.warnings_of(set).into_iter().find(|event| event["reason"] == "FailedCreate")?;
-        let cause = message(event).split_once("Error creating: ").filter(|_| Some(event_time(event)) > since)?.1;
+        let cause = Phrase::PodRefused.after(message(event)).filter(|_| Some(event_time(event)) > since)?;
         Some((meta::uid(cluster.controller_of(set).unwrap_or(set)), refusal(cause)))
     });
     refused.collect()
 }
 
 pub(super) fn refusal(cause: &str) -> Problem {
-    Problem::error("PodsRefused", "Pods cannot be created")
-        .cause(cause)
-        .next(advice(cause, &REFUSAL_STEPS).unwrap_or("Change the template so that admission accepts it."))
-        .view(View::Events)
+    Problem::error("PodsRefused", "Pods cannot be created").cause(cause).next(refusal_step(cause)).view(View::Events)
+}
+
+fn refusal_step(message: &str) -> &'static str {
+    let message = message.to_lowercase();
+    let row = REFUSAL_STEPS.iter().find(|(keyword, _)| message.contains(keyword));
+    row.map_or("Change the template so that admission accepts it.", |(_, step)| step)
 }
 
 fn failure(cluster: &Snapshot, workload: &Tree) -> Option<Problem> {

@@ -10,6 +10,18 @@ control nodes that cannot say why are unreachable:
       - {name: c, reachable: false, problems: [its disk is almost full]}
   codes: [VersionSkew, BackupFailed, ControlNodeUnreachable, ControlNodeProblem]
   says: ["`dhow member add b`", "control node c: its disk is almost full", b runs 0.3.0]
+a control node says which of its problems concern backups:
+  control:
+    leader: {name: a}
+    members:
+      - {name: a, reachable: true, problems: [the bucket is gone], backupProblems: [the bucket is gone]}
+  codes: [BackupFailed]
+a problem that only mentions backups is not theirs:
+  control:
+    leader: {name: a}
+    members:
+      - {name: a, reachable: true, problems: [free space for /srv/backup], backupProblems: []}
+  codes: [ControlNodeProblem]
 no member can be replaced without a leader:
   control: {leader: null, members: [{name: b, reachable: false}]}
   codes: [NoLeader, ControlNodeUnreachable]
@@ -463,7 +475,7 @@ only recent errors of the proxy itself count:
   traffic:
     nodes:
       n1:
-        - &errors {name: dhow_ingress_errors_total, value: 3, labels: &slow {namespace: a, route: x, code: "504", reason: not in time}}
+        - &errors {name: dhow_ingress_errors_total, value: 3, labels: &slow {namespace: a, route: x, code: "504", reason: the endpoint did not respond in time}}
         - {name: dhow_ingress_last_error_age_seconds, value: 2, labels: *slow}
         - {name: dhow_ingress_last_error_age_seconds, value: 61, labels: {namespace: a, route: x, code: "503", reason: ignored}}
         - {name: dhow_ingress_last_error_age_seconds, value: 1, labels: {namespace: a, route: x, code: "401", reason: ignored}}
@@ -519,7 +531,7 @@ a client beyond its rate limit is a note:
   traffic:
     nodes:
       n1:
-        - {name: dhow_ingress_errors_total, value: 99, labels: &limited {namespace: a, route: x, code: "503", reason: your address has exceeded}}
+        - {name: dhow_ingress_errors_total, value: 99, labels: &limited {namespace: a, route: x, code: "503", reason: your address has exceeded this route's limits}}
         - {name: dhow_ingress_last_error_age_seconds, value: 2, labels: *limited}
   codes: []
   says: [raise the route's limits]
@@ -720,6 +732,16 @@ a bad setting is no problem of the release:
               {"phase": "Halted", "objects": ["ConfigMap device.node.b"], "record": {"revision": "change 3"}}}}'
   codes: [SettingsHalted]
   says: [ConfigMap device.node.b, bring the earlier settings back]
+a change that waits for halted ones names the way out:
+  DaemonSet:
+    - status:
+        conditions:
+          - type: WavesRecord
+            message: '{"phase": "Complete", "record": {"format": 1, "revision": "h", "completed": ["h"]}, "changes": {"9":
+              {"phase": "Blocked", "message": "it begins when one is corrected", "objects": ["ConfigMap device.node.b"],
+              "record": {"revision": "change 9"}}}}'
+  codes: [SettingsBlocked]
+  says: [it begins when one is corrected, Remove the cause, dhow fleet resume daemonset/x]
 a rollout that awaits approval is a note:
   DaemonSet: [{status: {conditions: [{type: WavesRecord, message: '{"phase": "AwaitingApproval", "record": {"format": 1}}'}]}}]
   codes: []

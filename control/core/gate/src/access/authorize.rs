@@ -1,11 +1,11 @@
 //! Authorization. Each [`Rule`] either allows a request or has no opinion; a request that no rule allows is denied.
 
-use super::user::{AUTHENTICATED, BOOTSTRAPPERS, CONTROL_BOOTSTRAPPERS, MASTERS, SERVICE_ACCOUNTS, User};
+use super::user::{ANONYMOUS, AUTHENTICATED, BOOTSTRAPPERS, CONTROL_BOOTSTRAPPERS, MASTERS, SERVICE_ACCOUNTS, User};
 use super::{bucket, certificates, node, registry};
 use crate::request::{RequestInfo, ResourceRequest, Target, Verb};
 use crate::view::{Name, View};
 use dhow_api::meta;
-use dhow_api::status::{Access, ApiError};
+use dhow_api::status::{Access, ApiError, CauseReason};
 use dhow_state::Key;
 
 /// One authoriser: `true` allows, `false` has no opinion. What depends on the stored objects asks the view.
@@ -303,7 +303,7 @@ fn node_may(node: &str, verb: Verb, request: &ResourceRequest) -> bool {
 pub(super) const NODE_LEASES: &str = "kube-node-lease";
 
 fn refusal(user: &User, info: &RequestInfo) -> ApiError {
-    match &info.target {
+    let error = match &info.target {
         Target::Path(path) => ApiError::forbidden_path(&user.name, &info.method, path),
         Target::Resource(r) => {
             let resource =
@@ -319,7 +319,8 @@ fn refusal(user: &User, info: &RequestInfo) -> ApiError {
                 name: &r.name,
             })
         }
-    }
+    };
+    if user.name == ANONYMOUS { error.with_cause(CauseReason::Anonymous) } else { error }
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ use super::user::{MASTERS, User};
 use crate::view::View;
 use dhow_api::enrollment::refusal::Refusal;
 use dhow_api::enrollment::{DEVICE_LABEL, Enrollment};
-use dhow_api::status::{ApiError, Reason};
+use dhow_api::status::{ApiError, CauseReason, Reason};
 use dhow_api::{Tree, meta};
 use dhow_pki::{CLOCK_SKEW_MS, KEY_ANNOTATION, KeyId, NO_KEY};
 use dhow_state::{Expect, Key, Object, Op};
@@ -37,9 +37,10 @@ pub const REVOKED_KEYS: &str = "revokedkeys.dhow.dev";
 pub const USER_PREFIX: &str = "user:";
 
 /// The refusal after `dhow certificate revoke`.
-pub const REVOKED_USER: &str = "this certificate is revoked: ask an administrator for a new one, or use the current \
+const REVOKED_USER: &str = "this certificate is revoked: ask an administrator for a new one, or use the current \
                                 kubeconfig of a control node";
-/// The refusal of a witness's revoked administrator key. A witness that gets either refusal deletes that key.
+/// The refusal of a witness's revoked administrator key. A witness that gets either refusal deletes that key. Witnesses
+/// up to 0.6 compare the whole text.
 pub const REVOKED_ADMINISTRATOR: &str = "this certificate belongs to a witness that was removed, or whose cluster was \
                                          hardened: use another control node's kubeconfig";
 
@@ -184,17 +185,18 @@ impl Credential {
 
     /// The response to a request with a revoked credential.
     pub fn refusal(&self, view: &dyn View) -> ApiError {
-        let message = match &self.holder {
-            Holder::Node(name) => return self.refusal_as(name, view).unwrap_or(Refusal::Unknown).error(name),
+        let refused = |message: &str| ApiError::new(401, Reason::Unauthorized, message);
+        match &self.holder {
+            Holder::Node(name) => self.refusal_as(name, view).unwrap_or(Refusal::Unknown).error(name),
             Holder::Member(id) => {
-                format!("control node {id} was removed: to rejoin, use a token from `dhow member add`")
+                refused(&format!("control node {id} was removed: to rejoin, use a token from `dhow member add`"))
             }
-            Holder::User { .. } if view.get(&self.record()).is_some_and(|it| it.text("spec").is_none()) => {
-                REVOKED_ADMINISTRATOR.to_owned()
+            Holder::User { .. } => {
+                let is_of_witness = view.get(&self.record()).is_some_and(|it| it.text("spec").is_none());
+                let message = if is_of_witness { REVOKED_ADMINISTRATOR } else { REVOKED_USER };
+                refused(message).with_cause(CauseReason::CertificateRevoked)
             }
-            Holder::User { .. } => REVOKED_USER.to_owned(),
-        };
-        ApiError::new(401, Reason::Unauthorized, message)
+        }
     }
 }
 

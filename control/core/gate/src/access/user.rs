@@ -20,6 +20,8 @@ pub struct User {
 
 /// What the names and groups of control nodes begin with. Only the certificates that they get by joining have such ones.
 pub const RESERVED_PREFIX: &str = "dhow:";
+/// The name of a caller without a credential.
+pub const ANONYMOUS: &str = "system:anonymous";
 /// May do everything.
 pub const MASTERS: &str = "system:masters";
 /// Node agents.
@@ -58,7 +60,7 @@ impl User {
     /// A caller without a credential.
     pub fn anonymous() -> User {
         let groups = vec![UNAUTHENTICATED.to_owned()];
-        User { name: "system:anonymous".to_owned(), uid: String::new(), groups, extra: BTreeMap::new() }
+        User { name: ANONYMOUS.to_owned(), uid: String::new(), groups, extra: BTreeMap::new() }
     }
 
     /// A part of the control plane, acting in this process.

@@ -1,8 +1,8 @@
 //! Locates the intact volumes of a backup, to stand in for those that another backup has skipped.
 
 use super::{
-    Backup, DAMAGE_WITHHELD, DELETED, DamagedFiles, KEPT, PARTS, PIECE_BYTES, PartWriter, Parts, SKIPPED, VOLUMES,
-    VolumeName, VolumePart, VolumeReader, WITH_VOLUMES, read_reason, write_end, write_header, write_part,
+    Backup, DamagedFiles, KEPT, PARTS, PIECE_BYTES, PartWriter, Parts, SKIPPED, Skip, VOLUMES, VolumeName, VolumePart,
+    VolumeReader, WITH_VOLUMES, read_reason, write_end, write_header, write_part,
 };
 use crate::backup::verify::VolumeList;
 use dhow_types::Time;
@@ -45,7 +45,7 @@ impl Located {
     }
 
     /// Writes the entries of a volume that keeps this archive, given the earlier backup from `offset` on.
-    fn keep(&self, out: &mut impl Write, name: &VolumeName, why: &str, input: impl Read) -> io::Result<()> {
+    fn keep(&self, out: &mut impl Write, name: &VolumeName, why: &Skip, input: impl Read) -> io::Result<()> {
         let skipped = name.part(SKIPPED);
         write_part(out, &skipped, &mut format!("{KEPT}{}: {why}", self.time.to_rfc3339()).as_bytes())?;
         write_part(out, &name.part(VOLUMES), &mut self.archive(input)?)?;
@@ -123,7 +123,7 @@ impl VolumeIndex {
                 }
                 Entry::Skipped(name, why) => {
                     match self.stand_in(&name, &why, if_damaged) {
-                        Some((earlier, why)) => earlier.keep(out, &name, why, open_at(earlier.offset)?)?,
+                        Some((earlier, why)) => earlier.keep(out, &name, &why, open_at(earlier.offset)?)?,
                         None => write_part(out, &name.part(SKIPPED), &mut why.as_bytes())?,
                     }
                     next = Entry::next(&mut parts)?;
@@ -134,12 +134,16 @@ impl VolumeIndex {
     }
 
     /// Returns the earlier archive that takes the place of a `skipped/` part, with the reason to record.
-    fn stand_in<'a>(&self, name: &VolumeName, why: &'a str, if_damaged: IfDamaged) -> Option<(&Located, &'a str)> {
-        let earlier = self.find(name).filter(|_| why != DELETED)?;
-        if DamagedFiles::from_entry(why).is_none() {
-            return Some((earlier, why));
+    fn stand_in(&self, name: &VolumeName, entry: &str, if_damaged: IfDamaged) -> Option<(&Located, Skip)> {
+        let earlier = self.find(name)?;
+        match Skip::from_entry(entry) {
+            Skip::Deleted => None,
+            Skip::Damaged(_) => {
+                let is_kept = earlier.damaged.is_none() && if_damaged == IfDamaged::KeepEarlier;
+                is_kept.then_some((earlier, Skip::DamageWithheld))
+            }
+            why => Some((earlier, why)),
         }
-        (earlier.damaged.is_none() && if_damaged == IfDamaged::KeepEarlier).then_some((earlier, DAMAGE_WITHHELD))
     }
 }
 
@@ -203,7 +207,7 @@ mod tests {
                 "/" => (VOLUMES, &archive[..500]),
                 "-" => (SKIPPED, &b"node: down"[..]),
                 "!" => (SKIPPED, &br#"saved with damaged files (1): ["file"]"#[..]),
-                _ => (SKIPPED, DELETED.as_bytes()),
+                _ => (SKIPPED, &b"it was deleted before its data was read"[..]),
             };
             names.add(&format!("{prefix}{volume}//"));
             write_part(&mut parts, &format!("{prefix}{volume}//"), &mut content).unwrap();

@@ -1,5 +1,6 @@
 //! Image pulls of a container, and their retries.
 
+use dhow_health::phrase::Phrase;
 use dhow_types::Time;
 
 use super::PodRun;
@@ -77,13 +78,14 @@ impl PodRun {
 
     pub(super) fn compile_queued(&mut self, now: Time, at: &ContainerRef, out: &mut Vec<Out>) {
         let Some(at) = self.find(at, |step| matches!(step, ContainerStep::Starting { .. })) else { return };
-        let message = format!("Image \"{}\" is queued for compiling behind other programs", self.containers[at].image);
+        let message =
+            format!("Image \"{}\" is {} behind other programs", self.containers[at].image, Phrase::CompileQueued);
         self.wait_for_compiler(now, at, "CompileQueued", message, out);
     }
 
     pub(super) fn compile_began(&mut self, now: Time, at: &ContainerRef, out: &mut Vec<Out>) {
         let Some(at) = self.find(at, |step| matches!(step, ContainerStep::Starting { .. })) else { return };
-        let message = format!("Compiling image \"{}\"", self.containers[at].image);
+        let message = format!("{} \"{}\"", Phrase::Compiling, self.containers[at].image);
         self.wait_for_compiler(now, at, "Compiling", message, out);
     }
 

@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use dhow_health::phrase;
 use dhow_health::work::{Judge, Outcomes, Work, callee};
 use dhow_health::{Health, start};
 use dhow_types::Time;
@@ -82,10 +83,11 @@ impl PodRun {
             let error = &watched.last_error;
             let share = format!("{} of {} when this was reported", recent.failed, recent.total());
             let noun = work.noun();
+            let named = phrase::Container(container);
             watched.message = match work {
-                Work::Calls | Work::Dials => format!("All {noun} of container {container} failed, last error: {error}"),
+                Work::Calls | Work::Dials => format!("All {noun} of {named} failed, last error: {error}"),
                 Work::Connections => format!("The Pod keeps failing {noun} ({share}), last error: {error}"),
-                _ => format!("The container {container} keeps failing {noun} ({share}), last error: {error}"),
+                _ => format!("The {named} keeps failing {noun} ({share}), last error: {error}"),
             };
             self.report.touch(now);
         }

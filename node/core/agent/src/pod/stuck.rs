@@ -1,5 +1,6 @@
 //! Reports the containers of a Pod that are stuck, until they go on or end.
 
+use dhow_health::phrase::Container;
 use dhow_health::stuck::{self, Verdict};
 use dhow_types::Time;
 
@@ -48,6 +49,6 @@ fn describe(container: &ContainerRun) -> Option<(Verdict, String)> {
     let stuck = container.stuck.as_deref().filter(|stuck| stuck.attempt == container.attempt && container.started())?;
     let seconds = stuck.verdict.after_ms() / 1000;
     let place = stuck.function.as_ref().map(|function| format!(", in `{function}`")).unwrap_or_default();
-    let name = &container.name;
-    Some((stuck.verdict, format!("Container {name} has computed for over {seconds} s without calling the host{place}")))
+    let subject = Container(&container.name).subject();
+    Some((stuck.verdict, format!("{subject} has computed for over {seconds} s without calling the host{place}")))
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use dhow_api::selector::LabelSelector;
+use dhow_health::phrase::Phrase;
 
 use crate::k8s::{ClusterTrustBundleProjection, PodCertificateProjection};
 
@@ -77,8 +78,8 @@ pub(super) fn anchors(
     };
     if selected.is_empty() && source.optional != Some(true) {
         return Err(match &source.name {
-            Some(name) => format!("ClusterTrustBundle \"{name}\" not found"),
-            None => format!("no ClusterTrustBundle of the signer \"{signer}\" matches the labelSelector"),
+            Some(name) => format!("{} \"{name}\" not found", Phrase::TrustBundle),
+            None => format!("no {} of the signer \"{signer}\" matches the labelSelector", Phrase::TrustBundle),
         });
     }
     let certificates: BTreeSet<&str> = selected.iter().flat_map(|it| &it.certificates).map(String::as_str).collect();

@@ -74,7 +74,7 @@ impl Endpoint {
             message: String,
         }
         let message = serde_json::from_slice(body).map(|Response { error }| error.message);
-        if status == StatusCode::NOT_FOUND && message.as_ref().is_ok_and(|message| message.contains("model")) {
+        if status == StatusCode::NOT_FOUND && message.as_ref().is_ok_and(|message| is_about_model(message)) {
             return Error::ModelNotSupported;
         }
         let mut message = message.unwrap_or_else(|_| String::from_utf8_lossy(body).into_owned());
@@ -160,6 +160,11 @@ pub(super) fn embeddings(body: &[u8], count: usize) -> Result<Embeddings, Error>
 
 fn malformed(reason: impl std::fmt::Display) -> Error {
     Error::Runtime(format!("the response of the LLM endpoint is invalid: {reason}"))
+}
+
+/// Tells an unknown model from a wrong path, which has the same status. Servers do not agree on a code for it.
+fn is_about_model(message: &str) -> bool {
+    message.contains("model")
 }
 
 #[cfg(test)]

@@ -32,6 +32,8 @@ use super::{Failure, MESSAGE_BYTES_MAX, PORT};
 use crate::events::Event;
 use crate::services::broker::Budget;
 
+/// The code in `-ERR` for a subscriber whose queue has no room.
+const QUEUE_FULL: &str = "full";
 /// The subscription number of a reply.
 pub(super) const REPLY: u64 = 0;
 /// Pods that publish to one Pod. Further connections wait in the backlog, and are then refused.
@@ -175,7 +177,11 @@ impl Hub {
         if let Some(reply_to) = message.reply_to.as_ref().filter(|subject| !self.inboxes.owns(subject)) {
             self.return_routes.lock().add(reply_to, link);
         }
-        link.post(if queue.offer(message) { "+OK" } else { "-ERR full" });
+        if queue.offer(message) {
+            link.post("+OK");
+        } else {
+            link.post(format!("-ERR {QUEUE_FULL}"));
+        }
     }
 }
 
@@ -213,7 +219,7 @@ async fn deliver(message: &Event, targets: Vec<Target>) -> Result<(), Failure> {
         failure = match sent {
             Ok(()) => return Ok(()),
             Err(SendError::Unconfirmed(reason)) => return Err(Failure::Unavailable(reason)),
-            Err(SendError::Refused(reason)) if reason == "full" => Failure::QueueFull,
+            Err(SendError::Refused(reason)) if reason == QUEUE_FULL => Failure::QueueFull,
             Err(error) => Failure::Unavailable(error.to_string()),
         };
     }

@@ -96,7 +96,7 @@ impl Nats {
             connection.link.clone()
         };
         link.send_message(format!("PUB {}", message.subject), message).await.map_err(|error| match error {
-            SendError::Refused(reason) if reason.starts_with("Permissions Violation") => Failure::Denied(reason),
+            SendError::Refused(reason) if is_denial(&reason) => Failure::Denied(reason),
             other => unavailable(other.to_string()),
         })
     }
@@ -235,4 +235,9 @@ impl Connection {
             let _closed = self.link.send(format!("UNSUB {id}"), None).await;
         }
     }
+}
+
+/// NATS gives its errors no codes, only the texts that its protocol lists.
+fn is_denial(reason: &str) -> bool {
+    reason.starts_with("Permissions Violation")
 }

@@ -157,6 +157,11 @@ fn compare_violations(before: &Violations, after: &Violations) -> Result<(), Str
     Ok(())
 }
 
+/// SQLite cannot check a key whose parent columns are not unique. It says so only in the text of a general error.
+fn is_key_mismatch(message: &str) -> bool {
+    message.starts_with("foreign key mismatch")
+}
+
 /// This has a timeout of its own.
 fn count_violations(database: &mut Database) -> Result<Violations, Error> {
     database.context.restart_clock();
@@ -164,8 +169,7 @@ fn count_violations(database: &mut Database) -> Result<Violations, Error> {
     for row in database.execute::<String>("SELECT name FROM sqlite_schema WHERE type = 'table'", &[])?.result.rows {
         let [Value::Text(table)] = &row.values[..] else { continue };
         let found = match database.execute("SELECT count(*) FROM pragma_foreign_key_check(?, 'main')", &row.values) {
-            // SQLite cannot check a key whose parent columns are not unique.
-            Err(Error::Io(why)) if why.starts_with("foreign key mismatch") => Err(why),
+            Err(Error::Io(why)) if is_key_mismatch(&why) => Err(why),
             found => match found?.result.rows.pop().and_then(|mut row| row.values.pop()) {
                 Some(Value::Integer(count)) => Ok(count),
                 _ => continue,

@@ -1,6 +1,6 @@
 //! Searches the logs of many Pods, running and deleted, and prints them in time order.
 
-use super::Args;
+use super::{Args, compat};
 use crate::kube::{Discovery, Session, checked_name, escape};
 use crate::output;
 use anyhow::{Context as _, bail};
@@ -224,7 +224,7 @@ impl Search<'_> {
         let path = format!("{PATH}?{}since={since}&limit={limit}&continue={token}", self.query);
         match self.session.client.text(Method::GET, &path, None).await {
             Ok(body) => serde_json::from_slice(&body).context("reading the result of the search"),
-            Err(error) if is_unsupported(&error) => bail!("this control node cannot search logs: upgrade it"),
+            Err(error) if compat::lacks_path(&error, PATH) => bail!("this control node cannot search logs: upgrade it"),
             Err(error) => Err(error.into()),
         }
     }
@@ -232,10 +232,4 @@ impl Search<'_> {
 
 fn is_transient(error: &ClientError) -> bool {
     error.status().is_none_or(|status| status.code == 429 || status.code >= 500)
-}
-
-/// Checks for the error of an older control node, which forbids the unknown path to all but administrators.
-fn is_unsupported(error: &ClientError) -> bool {
-    let forbids_path = |message: &str| message.contains(PATH) && !message.contains("system:anonymous");
-    error.status().is_some_and(|status| status.code == 404 || (status.code == 403 && forbids_path(&status.message)))
 }

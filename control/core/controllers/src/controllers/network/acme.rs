@@ -3,7 +3,7 @@
 //!
 //! | Secret | last attempt | action |
 //! |---|---|---|
-//! | valid for the hosts, in the first two thirds of its lifetime | none | wait until these have passed |
+//! | valid for the hosts, before its renewal time | none | wait until then |
 //! | same | any | delete the attempt's Ingress |
 //! | created manually | | only record an event |
 //! | any other, or none | recent, for the same hosts | record an event and wait |
@@ -12,7 +12,10 @@
 mod order;
 mod wanted;
 
-pub use order::{CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, challenge_address};
+pub use order::{
+    CertificateOrder, ChallengeAnswer, IssuedCertificate, Progress, RenewalWindow, advance_renewal,
+    chain_before_renewal, challenge_address,
+};
 pub(crate) use wanted::{incomplete, is_built_in};
 
 use super::hosts;
@@ -23,6 +26,7 @@ use crate::plan::{Controller, Ctx, Plan, Planned, delete};
 use crate::views::{Ingress, Issuer, controller_ref, resource, secret_of_attempts};
 use dhow_api::kinds::DEFINITIONS;
 use dhow_api::meta;
+use dhow_health::phrase::Phrase;
 use dhow_routes::CONTROLLER as INGRESS_CONTROLLER;
 use dhow_state::{Key, Object};
 use dhow_types::Time;
@@ -91,7 +95,11 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
     let asker = wanted.asker;
     let secret = &key.name;
     let failed = |reason, why: &str| {
-        Note::warning(asker, reason, format!("cannot issue a certificate for Secret `{secret}`: {why}"))
+        Note::warning(
+            asker,
+            reason,
+            format!("{} a certificate for Secret `{secret}`: {why}", Phrase::CertificateNotIssued),
+        )
     };
     if let Some(problem) = &wanted.refused {
         plan.notes.push(Note::warning(

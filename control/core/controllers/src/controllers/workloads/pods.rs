@@ -7,6 +7,7 @@ use crate::io::{Propagation, Series, Write};
 use crate::plan::{Ctx, Plan, Planned, delete, names_from};
 use crate::views::{Phase, Pod, controller_ref, resource};
 use dhow_api::{Tree, meta};
+use dhow_health::phrase::Phrase;
 use dhow_state::{Key, Object};
 use dhow_types::{Rng, Time};
 use serde_json::json;
@@ -78,7 +79,7 @@ impl<'a> Names<'a> {
 /// Plans the creation of a pod, and what its owner says about it.
 pub(super) fn create(owner: &Arc<Object>, tree: Tree, plan: &mut Plan) {
     let done = Note::normal(owner, "SuccessfulCreate", format!("Created pod: {}", meta::name(&tree)));
-    let refused = Note::warning(owner, "FailedCreate", "Error creating: ");
+    let refused = Note::warning(owner, "FailedCreate", Phrase::PodRefused.to_string());
     plan.writes.push(Planned { write: Write::Create { tree }, done: Some(done), refused: Some(refused) });
 }
 
@@ -91,7 +92,7 @@ pub(super) fn create_many(ctx: &Ctx<'_>, owner: &Arc<Object>, tree: Tree, count:
     for _ in 0..count {
         let name: Arc<str> = names.next(&prefix).into();
         let done = Note::normal(owner, "SuccessfulCreate", format!("Created pod: {name}"));
-        let refused = Note::warning(owner, "FailedCreate", "Error creating: ");
+        let refused = Note::warning(owner, "FailedCreate", Phrase::PodRefused.to_string());
         let write = Write::CreateLike { series: Arc::clone(&series), name };
         plan.writes.push(Planned { write, done: Some(done), refused: Some(refused) });
     }

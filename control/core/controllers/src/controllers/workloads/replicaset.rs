@@ -232,7 +232,7 @@ fn failure(ctx: &Ctx<'_>, tree: &Tree) -> Option<Failure> {
     let had = condition(tree, "ReplicaFailure");
     match &ctx.history.last_fault {
         Some(why) if had.is_none() && ctx.history.failures > 1 => Some(Failure::Add(json!({
-            "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": why,
+            "type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": why.to_string(),
             "lastTransitionTime": ctx.now.to_rfc3339(),
         }))),
         None if had.is_some() => Some(Failure::Clear),

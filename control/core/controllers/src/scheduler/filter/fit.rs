@@ -12,19 +12,19 @@ pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reas
         reasons.push("Too many pods".into());
     }
     let disk_used = used.ephemeral.saturating_add(node.volume_bytes);
-    for (reason, asked, has, used) in [
-        ("Insufficient cpu", asked.cpu_m, has.cpu_m, used.cpu_m),
-        ("Insufficient memory", asked.memory, has.memory, used.memory),
-        ("Insufficient ephemeral-storage", asked.ephemeral, has.ephemeral, disk_used),
+    for (resource, asked, has, used) in [
+        ("cpu", asked.cpu_m, has.cpu_m, used.cpu_m),
+        ("memory", asked.memory, has.memory, used.memory),
+        ("ephemeral-storage", asked.ephemeral, has.ephemeral, disk_used),
     ] {
         if lacks(asked, has, used) {
-            reasons.push(reason.into());
+            reasons.push(Reason::Insufficient(resource.into()));
         }
     }
     for (name, asked) in &asked.extended {
         let amount = |amounts: &BTreeMap<String, i64>| amounts.get(name).copied().unwrap_or(0);
         if lacks(*asked, amount(&node.node.allocatable.extended), amount(&used.extended)) {
-            reasons.push(format!("Insufficient {name}").into());
+            reasons.push(Reason::Insufficient(name.clone().into()));
         }
     }
 }

@@ -6,7 +6,7 @@ use crate::views::Taint;
 
 pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reason>) {
     if !node.outline.is_open && unbearable(case, node).is_some() {
-        reasons.push("node(s) had untolerated taint(s)".into());
+        reasons.push(Reason::UntoleratedTaint);
     }
 }
 

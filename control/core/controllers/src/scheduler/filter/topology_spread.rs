@@ -4,5 +4,5 @@ use super::{Case, Reason};
 use crate::scheduler::account::NodeInfo;
 
 pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reason>) {
-    reasons.extend(case.near.spread_fault(node).map(Reason::from));
+    reasons.extend(case.near.spread_fault(node));
 }

@@ -4,17 +4,13 @@ use super::{Case, Reason};
 use crate::scheduler::account::NodeInfo;
 use crate::scheduler::volumes::{Choice, choose};
 
-/// The claim is for one pod, which may leave.
-pub(super) const IN_USE: &str = "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode \
-                                 already in-use by another pod";
-
 pub(super) fn check(case: &Case<'_>, node: &NodeInfo<'_>, reasons: &mut Vec<Reason>) {
     let volumes = &case.needs.volumes;
     if volumes.is_empty() {
         return;
     }
     if volumes.taken {
-        reasons.push(IN_USE.into());
+        reasons.push(Reason::ClaimInUse);
         return;
     }
     let name = node.node.name();

@@ -1,5 +1,6 @@
 //! Takes one message from the broker to its handlers, or to the node's disk if they fail.
 
+use dhow_health::phrase::Phrase;
 use std::io;
 
 use bytes::Bytes;
@@ -121,5 +122,5 @@ impl Session {
 }
 
 fn not_set_aside(error: &io::Error) -> String {
-    format!("a failing message holds up the others, because it cannot be set aside: {error}")
+    format!("a failing message holds up the others, because it {}: {error}", Phrase::NotSetAside)
 }

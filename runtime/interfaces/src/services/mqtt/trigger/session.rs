@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use dhow_health::phrase::Phrase;
 use dhow_host::{Dialer, Notes};
 use dhow_runtime_contract::MqttHome;
 use dhow_tasks::BoxFuture;
@@ -172,7 +173,7 @@ impl Session {
             let mut error = error.to_string();
             if takeovers >= TAKEOVERS_REPORTED {
                 // MQTT 3.1.1 does not tell a client why it is disconnected.
-                error += &format!(" repeatedly, so another client may be using the ID `{}`", self.login.client_id);
+                error += &format!(" repeatedly, so {} `{}`", Phrase::ClientIdTaken, self.login.client_id);
                 // The next connection may begin before the node looks.
                 self.outage.note(&error);
             }
@@ -257,8 +258,9 @@ impl Session {
         if !subscriber.is_resumed {
             if std::mem::take(&mut state.has_subscribed) && self.login.is_clean != Some(true) {
                 self.report_loss(&format!(
-                    "the broker has lost the session `{}` and its messages; check its persistence, and that no other \
+                    "the broker {} `{}` and its messages; check its persistence, and that no other \
                      client uses this client ID or user",
+                    Phrase::SessionLost,
                     self.login.client_id
                 ));
             }

@@ -7,6 +7,7 @@ use crate::metrics::Measurement;
 use crate::views::{Phase, Pod, read};
 use dhow_api::Tree;
 use dhow_api::quantity::Quantity;
+use dhow_health::phrase::Phrase;
 use dhow_types::Time;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -323,7 +324,8 @@ impl PodJson {
         let mut is_found = false;
         for one in all.filter(|one| container.is_none_or(|name| name == one.name)) {
             let amount = one.resources.as_ref().and_then(|resources| resources.milli(resource));
-            let missing = || format!("missing request for {resource} in container {} of Pod {}", one.name, name(pod));
+            let missing =
+                || format!("{} for {resource} in container {} of Pod {}", Phrase::MissingRequest, one.name, name(pod));
             sum = sum.saturating_add(amount.ok_or_else(missing)?);
             is_found = true;
         }

@@ -7,6 +7,7 @@ use crate::io::Write;
 use crate::plan::{Ctx, Plan};
 use crate::views::{BIND_COMPLETED, BOUND_BY_CONTROLLER, Claim, Class, Volume, bound_volume};
 use dhow_api::{Tree, meta};
+use dhow_health::phrase::Phrase;
 use std::sync::Arc;
 
 /// The field of a claim's status with the attributes class that is in effect.
@@ -154,7 +155,7 @@ fn provide(ctx: &Ctx<'_>, claim: &Arc<Claim>, class: Option<&Arc<Class>>, plan: 
             tell(Note::normal(&claim.object, "FailedBinding", words), plan);
         }
         None => {
-            let words = format!("storageclass.storage.k8s.io \"{}\" not found", claim.wanted.class);
+            let words = format!("{} \"{}\" not found", Phrase::StorageClass, claim.wanted.class);
             tell(Note::warning(&claim.object, "ProvisioningFailed", words), plan);
         }
     }

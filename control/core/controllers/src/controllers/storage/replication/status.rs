@@ -7,6 +7,7 @@ use crate::io::Write;
 use crate::plan::{Ctx, Plan, Planned};
 use crate::views::{ConditionStatus, Node};
 use dhow_api::{Tree, meta};
+use dhow_health::phrase::Phrase;
 use dhow_replication::steps::Health;
 use dhow_types::NodeName;
 use serde_json::json;
@@ -163,7 +164,7 @@ fn stranded(survey: &Survey<'_>) -> Option<Verdict> {
     }
     let node = &record.primary;
     let message = if record.leader().is_none() {
-        format!("The data on node {node} is missing or damaged. Choose a copy with `dhow volume promote`.")
+        format!("The data on node {node} {}. Choose a copy with `dhow volume promote`.", Phrase::OnlyCopyLost)
     } else if !is_running(survey, node) && record.members.len() > 1 {
         format!("Node {node} is lost, and has to hand the volume over. Start it, {PROMOTE}.")
     } else {

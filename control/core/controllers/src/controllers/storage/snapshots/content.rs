@@ -6,7 +6,7 @@ use super::{
 };
 use crate::cache::{Cache, Seen};
 use crate::events::Note;
-use crate::io::{Propagation, Write};
+use crate::io::{Propagation, Write, WriteFault};
 use crate::plan::{Controller, Ctx, Plan, Planned, delete, without_finalizer};
 use crate::views::{ConditionStatus, Node, Snapshot, SnapshotContent, Volume, resource};
 use dhow_api::{Tree, meta};
@@ -24,8 +24,6 @@ const TARGET: &str = "dhow.dev/snapshot-target";
 const ERROR_INTERVAL_MS: u64 = 30_000;
 /// The interval at which a node is asked whether it still has a ready snapshot, unless its Site reports less often.
 const CHECK_INTERVAL_MS: u64 = 600_000;
-/// Part of the error of a node that has answered, and lacks the data.
-pub const NO_SNAPSHOT: &str = "has no snapshot";
 
 fn wakes(cache: &Cache, seen: &Seen, wake: &mut dyn FnMut(Key)) {
     if seen.is(resource::SNAPSHOT_CONTENTS) {
@@ -78,7 +76,8 @@ fn provide(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
     };
     let tree = content.object.tree();
     let is_due = meta::time(&tree, "status.error.time").is_none_or(|at| ctx.now.ms_since(at) >= ERROR_INTERVAL_MS);
-    let fault = step.as_ref().err().or(ctx.history.last_fault.as_ref().filter(|_| is_due));
+    let refusal = ctx.history.last_fault.as_ref().filter(|_| is_due).map(WriteFault::to_string);
+    let fault = step.as_ref().err().or(refusal.as_ref());
     if let Some(why) = fault.filter(|why| meta::text(&tree, "status.error.message") != *why) {
         plan.write(with_error(ctx, tree, why));
     } else if let Ok(write) = step {
@@ -92,8 +91,11 @@ fn provide(ctx: &Ctx<'_>, content: &SnapshotContent, plan: &mut Plan) {
 fn verify(ctx: &Ctx<'_>, content: &SnapshotContent, handle: &SnapshotHandle, plan: &mut Plan) {
     let site = ctx.cache.named::<Node>(&handle.node).and_then(|node| ctx.cache.profile_of(node));
     let interval_ms = site.map_or(0, |profile| profile.status_ms).max(CHECK_INTERVAL_MS);
-    let missing = ctx.history.last_fault.clone().filter(|why| why.contains(NO_SNAPSHOT));
-    match missing.map_or_else(|| find(ctx.cache, content, handle), Err) {
+    let step = match &ctx.history.last_fault {
+        Some(WriteFault::SnapshotMissing(why)) => Err(why.clone()),
+        _ => find(ctx.cache, content, handle),
+    };
+    match step {
         Err(why) => plan.write(with_error(ctx, content.object.tree(), &why)),
         Ok(_) if ctx.history.failures == 0 && plan.defers(ctx, interval_ms) => {}
         Ok(write) => {

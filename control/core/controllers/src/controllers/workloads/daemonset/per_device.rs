@@ -12,6 +12,7 @@ use crate::plan::{Plan, Planned};
 use crate::views::{Phase, REVISION_HASH};
 use dhow_api::Tree;
 use dhow_api::kinds::per_device::{self, CLAIMS};
+use dhow_health::phrase::Phrase;
 use dhow_state::{Key, Object};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -81,7 +82,7 @@ impl<'a> Round<'a> {
         }
         for (name, tree) in claims {
             let done = Note::normal(set, "SuccessfulCreate", format!("Created claim: {name}"));
-            let refused = Note::warning(set, "FailedCreate", format!("Error creating claim {name}: "));
+            let refused = Note::warning(set, "FailedCreate", format!("{}{name}: ", Phrase::ClaimRefused));
             plan.writes.push(Planned { write: Write::Create { tree }, done: Some(done), refused: Some(refused) });
         }
     }

@@ -156,7 +156,7 @@ impl Rollout<'_> {
                 self.plan.again_in(left);
                 return;
             }
-            let message = format!("{what} {name:?} has timed out progressing.");
+            let message = timed_out(what, &name);
             let says = Says { status: ConditionStatus::False, reason: "ProgressDeadlineExceeded", message };
             self.say(tree, KIND, Some(says), Touch::OnChange);
         }
@@ -227,4 +227,9 @@ fn write_counts(tree: &mut Tree, counts: &Counts) {
         }
     }
     meta::set_or_remove(tree, "status.terminatingReplicas", counts.terminating);
+}
+
+/// Returns the message of `ProgressDeadlineExceeded`. Nothing else in the status tells which rollout was late.
+pub(super) fn timed_out(kind: &str, name: &str) -> String {
+    format!("{kind} {name:?} has timed out progressing.")
 }

@@ -2,6 +2,7 @@
 //!
 //! Progress is stored in annotations of the new ReplicaSet, so that any leader can continue the rollout.
 
+use super::status::timed_out;
 use super::{Rollout, SetChange};
 use crate::events::Note;
 use crate::metrics::Question;
@@ -176,7 +177,7 @@ impl Rollout<'_> {
 
     /// Why the new pods are worse than the old ones, if they are.
     fn verdict(&mut self, new: &ReplicaSet) -> Option<String> {
-        let is_late = self.deployment.late.as_ref().is_some_and(|message| message.contains(new.name()));
+        let is_late = self.deployment.late == Some(timed_out("ReplicaSet", new.name()));
         if is_late && self.available(new) < new.replicas {
             return Some("the new pods did not become available within the progress deadline".to_owned());
         }

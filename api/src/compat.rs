@@ -1,0 +1,3 @@
+//! Converters for the data and peers of earlier releases.
+
+pub(crate) mod status;
