@@ -114,7 +114,8 @@ impl Consensus {
             max_inflight_msgs: MESSAGES_MAX,
             max_uncommitted_size: UNCOMMITTED_BYTES_MAX,
             max_committed_size_per_ready: COMMIT_BYTES_MAX,
-            batch_append: true,
+            // It would merge all messages for a member that lags into one, without regard to `max_size_per_msg`.
+            batch_append: false,
             check_quorum: true,
             pre_vote: true,
             // `broadcast_commit` does it.

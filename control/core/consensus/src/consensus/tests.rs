@@ -54,6 +54,23 @@ fn a_quorum_of_disks_is_enough_and_no_less() {
 }
 
 #[test]
+fn a_member_that_lags_catches_up_in_bounded_messages() {
+    let mut net = Net::of(&[1, 2, 3]);
+    let leader = net.elect();
+    let lagging = leader % 3 + 1;
+    net.cut.push((leader, lagging));
+    for id in 1..=12 {
+        net.give(leader, In::Propose(vec![(ProposalId(id), Bytes::from(vec![0; 400 << 10]))]));
+        net.deliver();
+    }
+    net.cut.clear();
+    net.until("it has caught up", |net| net.members[&lagging].applied == net.members[&leader].applied);
+    assert_eq!(net.member(leader).done.len(), 12);
+    assert_eq!(net.images_sent, 0);
+    assert!(net.largest_message_bytes as u64 <= MESSAGE_BYTES_MAX, "{}", net.largest_message_bytes);
+}
+
+#[test]
 fn a_restarted_member_applies_what_it_had_persisted() {
     let mut net = Net::of(&[1]);
     net.propose(1, 1..6);

@@ -52,6 +52,7 @@ pub(super) struct Net {
     late: VecDeque<(u64, u64, Mail)>,
     mail: VecDeque<(u64, u64, Mail)>,
     pub(super) messages_sent: usize,
+    pub(super) largest_message_bytes: usize,
     pub(super) images_sent: usize,
     lives: u64,
     pub(super) witness: Option<u64>,
@@ -69,6 +70,7 @@ impl Net {
             late: VecDeque::new(),
             mail: VecDeque::new(),
             messages_sent: 0,
+            largest_message_bytes: 0,
             images_sent: 0,
             lives: 0,
             witness: None,
@@ -175,6 +177,8 @@ impl Net {
             }
             Out::Send(messages) => {
                 self.messages_sent += messages.len();
+                let sizes = messages.iter().map(|message| message.bytes.len());
+                self.largest_message_bytes = sizes.fold(self.largest_message_bytes, usize::max);
                 self.mail.extend(messages.into_iter().map(|m| (id, m.to, Mail::Message(m.bytes))));
             }
             Out::SendSnapshot { to, message } => {
