@@ -5,7 +5,7 @@ mod unstored;
 
 pub use unstored::{
     AUTHENTICATION_GROUP, AUTHENTICATION_VERSION, AUTHORIZATION_GROUP, AUTHORIZATION_VERSION, METRICS_GROUP,
-    METRICS_VERSION,
+    METRICS_VERSIONS,
 };
 
 use std::cmp::Reverse;
@@ -44,8 +44,8 @@ pub fn api_group(kinds: &Kinds, group: &str) -> Option<Tree> {
 
 /// `GET /api/v1` and `GET /apis/<group>/<version>`
 pub fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option<Tree> {
-    if let Some(unstored) = unstored::GROUPS.iter().find(|known| (known.name, known.version) == (group, version)) {
-        return Some(unstored.resource_list());
+    if let Some(unstored) = unstored::GROUPS.iter().find(|it| it.name == group && it.versions.contains(&version)) {
+        return Some(unstored.resource_list(version));
     }
     let kinds = kinds_of(kinds, group, version);
     let api_version = kinds.first()?.api_version();
@@ -222,6 +222,10 @@ mod tests {
         let names: Vec<&str> = meta::list(&list, "groups").iter().map(|group| meta::text(group, "name")).collect();
         assert!(["apps", "autoscaling", "batch"].iter().all(|group| names.contains(group)), "{names:?}");
         assert_eq!(names[names.len() - 3..], ["authentication.k8s.io", "authorization.k8s.io", "metrics.k8s.io"]);
+        for version in ["v1", "v1beta1"] {
+            let metrics = resource_list(Kinds::built_in(), "metrics.k8s.io", version).unwrap();
+            assert_eq!(meta::text(&metrics, "groupVersion"), format!("metrics.k8s.io/{version}"));
+        }
         let scaling = api_group(Kinds::built_in(), "autoscaling").unwrap();
         assert_eq!(meta::text(&scaling, "preferredVersion.version"), "v2");
         assert_eq!(meta::list(&scaling, "versions").len(), 2);

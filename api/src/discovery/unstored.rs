@@ -6,8 +6,8 @@ use crate::Tree;
 
 /// What nodes and pods use.
 pub const METRICS_GROUP: &str = "metrics.k8s.io";
-/// Its only version.
-pub const METRICS_VERSION: &str = "v1beta1";
+/// Its versions, which have the same fields.
+pub const METRICS_VERSIONS: &[&str] = &["v1", "v1beta1"];
 
 /// Whom the server takes somebody for.
 pub const AUTHENTICATION_GROUP: &str = "authentication.k8s.io";
@@ -22,7 +22,8 @@ pub const AUTHORIZATION_VERSION: &str = "v1";
 /// One such group.
 pub(super) struct Group {
     pub(super) name: &'static str,
-    pub(super) version: &'static str,
+    /// The preferred one first.
+    pub(super) versions: &'static [&'static str],
     resources: &'static [Resource],
     verbs: &'static [&'static str],
 }
@@ -42,7 +43,7 @@ const fn of_cluster(plural: &'static str, singular: &'static str, kind: &'static
 pub(super) const GROUPS: [Group; 3] = [
     Group {
         name: AUTHENTICATION_GROUP,
-        version: AUTHENTICATION_VERSION,
+        versions: &[AUTHENTICATION_VERSION],
         resources: &[
             of_cluster("selfsubjectreviews", "selfsubjectreview", "SelfSubjectReview"),
             of_cluster("tokenreviews", "tokenreview", "TokenReview"),
@@ -51,7 +52,7 @@ pub(super) const GROUPS: [Group; 3] = [
     },
     Group {
         name: AUTHORIZATION_GROUP,
-        version: AUTHORIZATION_VERSION,
+        versions: &[AUTHORIZATION_VERSION],
         resources: &[
             Resource {
                 plural: "localsubjectaccessreviews",
@@ -67,7 +68,7 @@ pub(super) const GROUPS: [Group; 3] = [
     },
     Group {
         name: METRICS_GROUP,
-        version: METRICS_VERSION,
+        versions: METRICS_VERSIONS,
         resources: &[
             of_cluster("nodes", "", "NodeMetrics"),
             Resource { plural: "pods", singular: "", kind: "PodMetrics", namespaced: true },
@@ -77,24 +78,25 @@ pub(super) const GROUPS: [Group; 3] = [
 ];
 
 impl Group {
-    fn group_version(&self) -> String {
-        format!("{}/{}", self.name, self.version)
+    fn group_version(&self, version: &str) -> String {
+        format!("{}/{version}", self.name)
     }
 
-    /// How many resources it has.
+    /// The number of resources in all its versions.
     #[cfg(test)]
     pub(super) fn len(&self) -> usize {
-        self.resources.len()
+        self.resources.len() * self.versions.len()
     }
 
     /// An entry of `APIGroupList`.
     pub(super) fn body(&self) -> Tree {
-        let version = json!({"groupVersion": self.group_version(), "version": self.version});
-        json!({"name": self.name, "versions": [version], "preferredVersion": version})
+        let entry = |version: &&str| json!({"groupVersion": self.group_version(version), "version": version});
+        let versions: Vec<Tree> = self.versions.iter().map(entry).collect();
+        json!({"name": self.name, "versions": versions, "preferredVersion": versions.first()})
     }
 
     /// The group's resources, as the plain document names them.
-    pub(super) fn resource_list(&self) -> Tree {
+    pub(super) fn resource_list(&self, version: &str) -> Tree {
         let resources = self.resources.iter().map(|resource| {
             json!({
                 "name": resource.plural,
@@ -106,23 +108,28 @@ impl Group {
         });
         let resources: Vec<Tree> = resources.collect();
         json!({
-            "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": self.group_version(), "resources": resources,
+            "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": self.group_version(version),
+            "resources": resources,
         })
     }
 
     /// The group in an aggregated document.
     pub(super) fn aggregated(&self) -> Tree {
+        let versions: Vec<Tree> = self.versions.iter().map(|version| self.aggregated_version(version)).collect();
+        json!({"metadata": {"name": self.name, "creationTimestamp": null}, "versions": versions})
+    }
+
+    fn aggregated_version(&self, version: &str) -> Tree {
         let resources = self.resources.iter().map(|resource| {
             json!({
                 "resource": resource.plural,
-                "responseKind": {"group": self.name, "version": self.version, "kind": resource.kind},
+                "responseKind": {"group": self.name, "version": version, "kind": resource.kind},
                 "scope": if resource.namespaced { "Namespaced" } else { "Cluster" },
                 "singularResource": resource.singular,
                 "verbs": self.verbs,
             })
         });
         let resources: Vec<Tree> = resources.collect();
-        let version = json!({"version": self.version, "resources": resources, "freshness": "Current"});
-        json!({"metadata": {"name": self.name, "creationTimestamp": null}, "versions": [version]})
+        json!({"version": version, "resources": resources, "freshness": "Current"})
     }
 }

@@ -132,9 +132,12 @@ pub(crate) async fn handle(
     query: &Query<'_>,
     headers: &HeaderMap,
 ) -> Result<ApiResponse, ApiError> {
-    let of_nodes = match (target.version.as_str(), target.resource.as_str(), target.subresource.as_str()) {
-        (discovery::METRICS_VERSION, "nodes", "") if target.namespace.is_empty() => true,
-        (discovery::METRICS_VERSION, "pods", "") => false,
+    if !discovery::METRICS_VERSIONS.contains(&target.version.as_str()) {
+        return Err(ApiError::no_such_path());
+    }
+    let of_nodes = match (target.resource.as_str(), target.subresource.as_str()) {
+        ("nodes", "") if target.namespace.is_empty() => true,
+        ("pods", "") => false,
         _ => return Err(ApiError::no_such_path()),
     };
     let accepted = media::negotiate(header(headers, ACCEPT), Endpoint::Plain)?;
@@ -156,7 +159,7 @@ pub(crate) async fn handle(
     }
     let said = metrics.usage.all(metrics, nodes).await;
     let word = if of_nodes { "Node" } else { "Pod" };
-    let api_version = format!("{}/{}", discovery::METRICS_GROUP, discovery::METRICS_VERSION);
+    let api_version = format!("{}/{}", discovery::METRICS_GROUP, target.version);
     let mut items = Vec::new();
     for object in &found {
         let Some(summary) = said.get(&node_of(object)) else { continue };
