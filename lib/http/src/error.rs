@@ -12,6 +12,9 @@ pub enum Error {
     /// Connecting to the server or the proxy failed.
     #[error(transparent)]
     Connect(io::Error),
+    /// The trusted certificates could not be loaded.
+    #[error(transparent)]
+    Roots(#[from] crate::RootsError),
     /// The TLS handshake failed.
     #[error(transparent)]
     Tls(io::Error),

@@ -1,17 +1,15 @@
 //! Requests to a URL, each over a new connection, through the environment's proxy if one applies.
 
-use crate::Error;
 use crate::exchange::{BoxError, Stream, collect, send, set_host, to_origin_form};
+use crate::{Error, Tls};
 use bytes::Bytes;
 use dhow_outbound::Proxies;
 use http::header::PROXY_AUTHORIZATION;
 use http::{HeaderValue, Request, Response};
 use http_body::Body;
 use hyper::body::Incoming;
-use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use std::pin::Pin;
-use std::sync::Arc;
 use tokio_rustls::TlsConnector;
 
 /// The transport that the caller expects. A URL with the other scheme is rejected, so a URL from an untrusted source
@@ -21,19 +19,7 @@ pub enum Transport {
     /// For `http://`.
     Plain,
     /// For `https://`.
-    Tls(Arc<ClientConfig>),
-}
-
-impl Transport {
-    /// TLS that trusts the system's CAs. Blocks.
-    pub fn with_system_roots() -> Self {
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(crate::system_roots());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let builder = builder.expect("the provider supports the default protocol versions");
-        Self::Tls(Arc::new(builder.with_root_certificates(roots).with_no_client_auth()))
-    }
+    Tls(Tls),
 }
 
 type Connecting<'a> = Pin<Box<dyn Future<Output = Result<Box<dyn Stream>, Error>> + Send + 'a>>;
@@ -78,7 +64,7 @@ async fn connect<B>(
     let invalid = || Error::Url(uri.clone());
     let (tls, default_port) = match (uri.scheme_str(), transport) {
         (Some("http"), Transport::Plain) => (None, 80),
-        (Some("https"), Transport::Tls(config)) => (Some(config), 443),
+        (Some("https"), Transport::Tls(tls)) => (Some(tls.config().await?), 443),
         _ => return Err(invalid()),
     };
     let host = uri.host().ok_or_else(invalid)?.trim_matches(['[', ']']);
@@ -99,7 +85,7 @@ async fn connect<B>(
     to_origin_form(request);
     let Some(config) = tls else { return Ok(Box::new(socket)) };
     let name = ServerName::try_from(host.to_owned()).map_err(|_| invalid())?;
-    Ok(Box::new(TlsConnector::from(config.clone()).connect(name, socket).await.map_err(Error::Tls)?))
+    Ok(Box::new(TlsConnector::from(config).connect(name, socket).await.map_err(Error::Tls)?))
 }
 
 #[cfg(test)]
@@ -109,9 +95,8 @@ mod tests {
     use tokio::net::TcpListener;
 
     fn tls() -> Transport {
-        let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let builder = builder.with_safe_default_protocol_versions().unwrap();
-        Transport::Tls(Arc::new(builder.with_root_certificates(rustls::RootCertStore::empty()).with_no_client_auth()))
+        let ca = dhow_pki::Ca::create("test", dhow_tasks::now()).unwrap();
+        Transport::Tls(Tls::new(crate::Roots::Pem(ca.cert_pem().into())))
     }
 
     #[tokio::test]

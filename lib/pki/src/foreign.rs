@@ -1,6 +1,6 @@
-//! TLS configuration for third-party servers: webhooks and API servers behind a Service.
+//! The TLS configuration of every client of a server that is not the cluster's.
 
-use crate::tls::{AcceptAny, client_as, provider};
+use crate::tls::{AcceptAny, client_as, client_builder, provider};
 use crate::{Identity, PkiError, certificate_info, verify_handshake_signatures};
 use dhow_types::Time;
 use rustls::client::danger::{ServerCertVerified, ServerCertVerifier};
@@ -33,7 +33,7 @@ pub fn foreign_client_config(
         Trust::Authorities(all) => all.to_vec(),
         Trust::Anybody => Vec::new(),
     };
-    let builder = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?.dangerous();
+    let builder = client_builder()?.dangerous();
     let builder = match trust {
         Trust::Anybody => builder.with_custom_certificate_verifier(Arc::new(AcceptAny)),
         _ => {
@@ -47,8 +47,8 @@ pub fn foreign_client_config(
     client_as(builder, identity, alpn)
 }
 
-/// Trusts what authorities have signed, and a certificate that is among the trusted ones itself. Many webhooks have one that
-/// they signed themselves, as an authority, which only Go's library takes for a server's.
+/// Accepts a certificate that a trusted CA has signed, or that is itself trusted. `openssl req -x509` marks a
+/// self-signed certificate as a CA, which rustls alone refuses for a server.
 #[derive(Debug)]
 struct Pinned {
     trusted: Vec<CertificateDer<'static>>,

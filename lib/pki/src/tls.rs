@@ -8,7 +8,7 @@ use rustls::crypto::CryptoProvider;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{ClientConfig, ConfigBuilder, DistinguishedName, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, ConfigBuilder, DistinguishedName, RootCertStore, ServerConfig, WantsVerifier};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::sync::Arc;
@@ -125,10 +125,12 @@ impl ClientCertVerifier for TolerantOfAge {
 
 /// Settings for a client that trusts `ca_pem` alone and shows `identity` if it has one.
 pub fn client_config(ca_pem: &str, identity: Option<&Identity>, alpn: &[&str]) -> Result<ClientConfig, PkiError> {
-    let builder = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots(ca_pem)?);
-    client_as(builder, identity, alpn)
+    client_as(client_builder()?.with_root_certificates(roots(ca_pem)?), identity, alpn)
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the one constructor")]
+pub(crate) fn client_builder() -> Result<ConfigBuilder<ClientConfig, WantsVerifier>, PkiError> {
+    Ok(ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?)
 }
 
 /// The settings that `builder` has come to, for a client that shows `identity` if it has one.

@@ -1,9 +1,10 @@
 //! The settings of a bucket, its keys, and single requests.
 
+use crate::keys::{Env, Keys};
 use crate::{Sender, failure};
 use bytes::Bytes;
-use dhow_http::Transport;
-use dhow_types::Backoff;
+use dhow_http::{Roots, Tls, Transport};
+use dhow_types::{Backoff, Chain};
 use futures_util::future::BoxFuture;
 use http::header::{CONTENT_LENGTH, HeaderName, LAST_MODIFIED};
 use http::{Request, Response, StatusCode, Uri};
@@ -26,8 +27,23 @@ const RETRY: Backoff = Backoff::from_ms(100, 6_400);
 
 /// A failed operation, or invalid settings.
 #[derive(Debug, thiserror::Error)]
-#[error("{0}")]
-pub struct Error(String);
+#[error("{message}")]
+pub struct Error {
+    message: String,
+    /// The status of the response, if the store has refused a request.
+    status: Option<StatusCode>,
+}
+
+impl Error {
+    fn new(message: String) -> Self {
+        Self { message, status: None }
+    }
+
+    /// Returns whether the store has denied the request to these credentials.
+    pub fn is_forbidden(&self) -> bool {
+        self.status == Some(StatusCode::FORBIDDEN)
+    }
+}
 
 /// The metadata of an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +60,7 @@ pub struct Bucket {
     pub(crate) api: rusty_s3::Bucket,
     /// Empty, or with a slash at its end.
     pub(crate) prefix: String,
-    pub(crate) credentials: Credentials,
+    keys: Keys,
     sender: Arc<dyn Sender>,
     attempts_max: usize,
 }
@@ -56,24 +72,38 @@ impl fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// From `https://HOST/BUCKET[/PREFIX]`, and the credentials and region in the `AWS_*` variables that `env` returns.
-    /// It uses the host's network, proxy settings and CAs, and blocks to read them.
+    /// From `https://HOST/BUCKET[/PREFIX]` and the `AWS_*` variables that `env` returns. It uses the host's network,
+    /// proxy settings and files, and blocks to check those files.
     pub fn new(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Bucket, Error> {
-        let mut bucket = Bucket::with_sender(url, env, Arc::new(Transport::Plain))?;
+        let mut bucket = Bucket::open(url, &env, Keys::of_host, Arc::new(Transport::Plain))?;
         if bucket.api.base_url().scheme() == "https" {
-            bucket.sender = Arc::new(Transport::with_system_roots());
+            let ca_file = env("AWS_CA_BUNDLE");
+            let tls = Tls::new(Roots::file_or_system(ca_file.as_ref()));
+            if ca_file.is_some() {
+                tls.config_blocking().map_err(|error| Error::new(format!("AWS_CA_BUNDLE: {}", Chain(&error))))?;
+            }
+            bucket.sender = Arc::new(Transport::Tls(tls));
         }
         Ok(Bucket { attempts_max: HOST_ATTEMPTS_MAX, ..bucket })
     }
 
-    /// Like [`Bucket::new`], on another network.
+    /// Like [`Bucket::new`], on another network and without the host's files.
     pub fn with_sender(
         url: &str,
         env: impl Fn(&str) -> Option<String>,
         sender: Arc<dyn Sender>,
     ) -> Result<Bucket, Error> {
+        Bucket::open(url, &env, Keys::of_variables, sender)
+    }
+
+    fn open(
+        url: &str,
+        env: Env<'_>,
+        find_keys: fn(Env<'_>) -> Result<Keys, String>,
+        sender: Arc<dyn Sender>,
+    ) -> Result<Bucket, Error> {
         let url = url.trim_end_matches('/');
-        let invalid = || Error("expected a URL of the form https://HOST/BUCKET[/PREFIX]".to_owned());
+        let invalid = || Error::new("expected a URL of the form https://HOST/BUCKET[/PREFIX]".to_owned());
         let uri: Uri = url.parse().map_err(|_| invalid())?;
         let (Some(scheme), Some(authority), None) = (uri.scheme_str(), uri.authority(), uri.query()) else {
             return Err(invalid());
@@ -88,14 +118,8 @@ impl Bucket {
         let region = env("AWS_REGION").or_else(|| env("AWS_DEFAULT_REGION")).unwrap_or_else(|| "us-east-1".to_owned());
         let endpoint = format!("{scheme}://{authority}").parse().map_err(|_| invalid())?;
         let api = rusty_s3::Bucket::new(endpoint, UrlStyle::Path, name.to_owned(), region).map_err(|_| invalid())?;
-        let required = |name: &str| env(name).ok_or_else(|| Error(format!("set the environment variable {name}")));
-        let key = required("AWS_ACCESS_KEY_ID")?;
-        let secret = required("AWS_SECRET_ACCESS_KEY")?;
-        let credentials = match env("AWS_SESSION_TOKEN") {
-            Some(token) => Credentials::new_with_token(key, secret, token),
-            None => Credentials::new(key, secret),
-        };
-        Ok(Bucket { url: url.to_owned(), api, prefix, credentials, sender, attempts_max: ATTEMPTS_MAX })
+        let keys = find_keys(env).map_err(Error::new)?;
+        Ok(Bucket { url: url.to_owned(), api, prefix, keys, sender, attempts_max: ATTEMPTS_MAX })
     }
 
     /// The URL without a trailing slash.
@@ -113,8 +137,7 @@ impl Bucket {
     pub fn head<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<Option<Object>, Error>> {
         Box::pin(async move {
             let key = self.full_key(key)?;
-            let response =
-                self.exchange(&|| signed(&self.api.head_object(Some(&self.credentials), &key)), Bytes::new()).await?;
+            let response = self.exchange(&|keys| signed(&self.api.head_object(Some(keys), &key)), Bytes::new()).await?;
             if response.status() == StatusCode::NOT_FOUND {
                 return Ok(None);
             }
@@ -131,7 +154,7 @@ impl Bucket {
     pub fn delete<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<(), Error>> {
         Box::pin(async move {
             let key = self.full_key(key)?;
-            let request = || signed(&self.api.delete_object(Some(&self.credentials), &key));
+            let request = |keys: &Credentials| signed(&self.api.delete_object(Some(keys), &key));
             let response = self.exchange(&request, Bytes::new()).await?;
             if failure::is_not_found(&response, "NoSuchKey") { Ok(()) } else { self.successful(response).map(drop) }
         })
@@ -159,8 +182,7 @@ impl Bucket {
             let mut attempts = 1;
             let mut backoff = RETRY;
             loop {
-                let request = sign().header(CONTENT_LENGTH, body.len()).body(body.clone());
-                match self.attempt(request.map_err(|error| self.failed(error))?).await {
+                match self.attempt(sign, body.clone()).await {
                     Ok(response) if !failure::is_temporary(&response) => return Ok(response),
                     last if attempts == self.attempts_max => return last,
                     _ => attempts += 1,
@@ -170,7 +192,9 @@ impl Bucket {
         })
     }
 
-    async fn attempt(&self, request: Request<Bytes>) -> Result<Response<Bytes>, Error> {
+    async fn attempt(&self, sign: Sign<'_>, body: Bytes) -> Result<Response<Bytes>, Error> {
+        let keys = self.keys.current().await.map_err(|why| self.failed(why))?;
+        let request = sign(&keys).header(CONTENT_LENGTH, body.len()).body(body).map_err(|error| self.failed(error))?;
         let is_early = failure::has_early_status(&request);
         let sent = tokio::time::timeout(REQUEST_MAX, self.sender.send(request, PART_BYTES)).await;
         let response = sent.map_err(|_| self.failed("the request timed out"))?.map_err(|why| self.failed(why))?;
@@ -193,22 +217,29 @@ impl Bucket {
         if response.status().is_success() {
             return Ok(response);
         }
-        Err(self.failed(failure::describe(&response, self.api.region())))
+        let error = self.failed(failure::describe(&response, self.api.region()));
+        Err(Error { status: Some(response.status()), ..error })
     }
 
     pub(crate) fn failed(&self, why: impl Display) -> Error {
-        Error(format!("{}: {why}", self.url))
+        Error::new(format!("{}: {why}", self.url))
     }
 }
 
 /// A request with a signed URL, without its body.
 type Signed = http::request::Builder;
 
-/// Signs each attempt separately, because a signature expires with its attempt's timeout.
-type Sign<'a> = &'a (dyn Fn() -> Signed + Sync);
+/// Signs each attempt separately, because a signature expires with its attempt's timeout, and keys are renewed.
+type Sign<'a> = &'a (dyn Fn(&Credentials) -> Signed + Sync);
 
 pub(crate) fn signed<'a, A: S3Action<'a>>(action: &A) -> Signed {
     Request::builder().method(A::METHOD.to_str()).uri(action.sign(REQUEST_MAX).as_str())
+}
+
+/// Like [`signed`], with a header that the signature covers.
+pub(crate) fn signed_with<'a>(mut action: impl S3Action<'a>, name: &'static str, value: &str) -> Signed {
+    action.headers_mut().insert(name, value.to_owned());
+    signed(&action).header(name, value)
 }
 
 pub(crate) fn header(response: &Response<Bytes>, name: HeaderName) -> Option<&str> {

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::StatusCode;
 use http::header::{CONTENT_RANGE, ETAG, RANGE};
+use rusty_s3::Credentials;
 use std::ops::Range;
 
 /// A range of one version of an object.
@@ -47,8 +48,8 @@ impl Bucket {
         // Servers parse offsets as signed numbers.
         let start = range.start.min(i64::MAX as u64 - PART_BYTES as u64);
         let end = range.end.min(start + PART_BYTES as u64);
-        let get = self.api.get_object(Some(&self.credentials), key);
-        let request = || signed(&get).header(RANGE, format!("bytes={start}-{}", end - 1));
+        let bytes = format!("bytes={start}-{}", end - 1);
+        let request = |keys: &Credentials| signed(&self.api.get_object(Some(keys), key)).header(RANGE, &bytes);
         let response = self.exchange(&request, Bytes::new()).await?;
         if failure::is_not_found(&response, "NoSuchKey") {
             return Ok(None);

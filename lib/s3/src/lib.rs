@@ -4,12 +4,13 @@
 //! by default, or a Pod's.
 //!
 //! Invariants: no key reaches an object outside the prefix. A transfer holds one part in memory at a time. Responses
-//! are bounded, and errors contain no secret. Credentials come only from the caller, never from a metadata service.
-//! All uploaded content has a signed checksum.
+//! are bounded, and errors contain no secret. Credentials come only from the caller's variables and, on the host, AWS's
+//! shared credentials file; never from a metadata service. All uploaded content has a signed checksum.
 
 mod bucket;
 mod download;
 mod failure;
+mod keys;
 mod list;
 mod sender;
 #[cfg(test)]

@@ -5,6 +5,7 @@ use crate::xml::{shorten, with_root};
 use crate::{Bucket, Error};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use rusty_s3::Credentials;
 use rusty_s3::actions::ListObjectsV2;
 
 /// The most keys that S3 returns for one request.
@@ -21,13 +22,18 @@ impl Bucket {
             let prefix = format!("{}{prefix}", self.prefix);
             let mut keys = Vec::new();
             let mut bytes = 0;
-            let mut token = None;
+            let mut token: Option<String> = None;
             for _ in 0..PAGES_MAX {
-                let mut list = self.api.list_objects_v2(Some(&self.credentials));
-                list.with_prefix(prefix.as_str());
-                list.with_max_keys((keys_max - keys.len()).min(PAGE_KEYS_MAX));
-                token.take().into_iter().for_each(|token: String| list.with_continuation_token(token));
-                let response = self.send(&|| signed(&list), Bytes::new()).await?;
+                let request = |credentials: &Credentials| {
+                    let mut list = self.api.list_objects_v2(Some(credentials));
+                    list.with_prefix(prefix.as_str());
+                    list.with_max_keys((keys_max - keys.len()).min(PAGE_KEYS_MAX));
+                    if let Some(token) = &token {
+                        list.with_continuation_token(token.as_str());
+                    }
+                    signed(&list)
+                };
+                let response = self.send(&request, Bytes::new()).await?;
                 let page = self.parse(response, parse_page).await?;
                 for key in page.keys {
                     bytes += key.len();

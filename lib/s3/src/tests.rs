@@ -169,7 +169,9 @@ async fn a_permanent_failure_is_not_retried_and_names_the_region() {
         (response(403, &[("x-amz-bucket-region", "us-east-1")], ""), "403 Forbidden".to_owned()),
     ] {
         let (bucket, _) = scripted(vec![answer, response(204, &[], "")]);
-        assert_eq!(bucket.delete("k").await.unwrap_err().to_string(), format!("http://s3.test/b/p: {want}"));
+        let error = bucket.delete("k").await.unwrap_err();
+        assert_eq!(error.to_string(), format!("http://s3.test/b/p: {want}"));
+        assert_eq!(error.is_forbidden(), want.starts_with("403"));
     }
     for (set, want) in [("DEFAULT_REGION", "AWS_DEFAULT_REGION"), ("REGION", "AWS_REGION")] {
         let env = |name: &str| env(name).or_else(|| name.ends_with(set).then(|| name.to_owned()));

@@ -3,7 +3,7 @@
 //! S3 takes 10,000 parts, so those of a large object must grow. A part that is sent has to stay in memory for its
 //! retries, though. So a large part is staged as an object of its own, from which the store copies it.
 
-use crate::bucket::{PART_BYTES, header, signed};
+use crate::bucket::{PART_BYTES, header, signed, signed_with};
 use crate::xml::{shorten, with_root};
 use crate::{Bucket, Error, failure};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
@@ -11,9 +11,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FusedStream;
 use futures_util::{Stream, StreamExt};
-use http::Response;
 use http::header::ETAG;
-use rusty_s3::S3Action;
+use rusty_s3::Credentials;
 use rusty_s3::actions::CreateMultipartUpload;
 use std::io;
 use std::pin::{Pin, pin};
@@ -89,8 +88,9 @@ impl Bucket {
             let first = parts.next(self).await?;
             if first.len() < sizes.sent_bytes {
                 let size = first.len() as u64;
-                let action = self.api.put_object(Some(&self.credentials), &key);
-                return self.put(action, checksum(&first).await, first).await.map(|_| size);
+                let md5 = BASE64_STANDARD.encode(checksum(&first).await.0);
+                let put = |keys: &Credentials| signed_with(self.api.put_object(Some(keys), &key), CONTENT_MD5, &md5);
+                return self.send(&put, first).await.map(|_| size);
             }
             self.upload_multipart(&key, first, &mut parts, None).await
         })
@@ -105,9 +105,8 @@ impl Bucket {
         last: Option<u16>,
     ) -> BoxFuture<'a, Result<u64, Error>> {
         Box::pin(async move {
-            let credentials = Some(&self.credentials);
-            let created =
-                self.send(&|| signed(&self.api.create_multipart_upload(credentials, key)), Bytes::new()).await?;
+            let create = |keys: &Credentials| signed(&self.api.create_multipart_upload(Some(keys), key));
+            let created = self.send(&create, Bytes::new()).await?;
             let parse = |text: &str| {
                 CreateMultipartUpload::parse_response(&with_root(text, "InitiateMultipartUploadResult"))
                     .map_err(shorten)
@@ -116,7 +115,7 @@ impl Bucket {
             let upload = Upload { key, id: created.upload_id() };
             let uploaded = self.upload_parts(upload, first, rest, last).await;
             if uploaded.is_err() {
-                let abort = || signed(&self.api.abort_multipart_upload(credentials, key, upload.id));
+                let abort = |keys: &Credentials| signed(&self.api.abort_multipart_upload(Some(keys), key, upload.id));
                 // The first error is the one to report.
                 let _aborted = self.send(&abort, Bytes::new()).await;
             }
@@ -149,8 +148,11 @@ impl Bucket {
     async fn send_part(&self, upload: Upload<'_>, number: u16, content: Bytes) -> Result<Part, Error> {
         let size = content.len() as u64;
         let digest = checksum(&content).await;
-        let action = self.api.upload_part(Some(&self.credentials), upload.key, number, upload.id);
-        let response = self.put(action, digest, content).await?;
+        let md5 = BASE64_STANDARD.encode(digest.0);
+        let put = |keys: &Credentials| {
+            signed_with(self.api.upload_part(Some(keys), upload.key, number, upload.id), CONTENT_MD5, &md5)
+        };
+        let response = self.send(&put, content).await?;
         // An ETag is a short hash; the bound keeps a server from filling the list.
         let etag = header(&response, ETAG).filter(|etag| etag.len() <= 1024);
         let etag = etag.ok_or_else(|| self.failed("a part got no ETag"))?.to_owned();
@@ -165,16 +167,16 @@ impl Bucket {
         first: Bytes,
         rest: &mut Parts<'_>,
     ) -> Result<Part, Error> {
-        let credentials = Some(&self.credentials);
         let staged = format!("{}.{:x}-{number}{STAGED_SUFFIX}", upload.key, md5::compute(upload.id));
         let last = Some(rest.sizes.staged_parts);
         let size = self.upload_multipart(&staged, first, rest, last).await?;
         let source = self.api.object_url(&staged).path().to_owned();
-        let mut action = self.api.upload_part(credentials, upload.key, number, upload.id);
-        action.headers_mut().insert(COPY_SOURCE, source.clone());
-        let copied = self.send(&|| signed(&action).header(COPY_SOURCE, &source), Bytes::new()).await;
+        let copy = |keys: &Credentials| {
+            signed_with(self.api.upload_part(Some(keys), upload.key, number, upload.id), COPY_SOURCE, &source)
+        };
+        let copied = self.send(&copy, Bytes::new()).await;
         // A store that forbids deletions must not prevent the upload.
-        let _deleted = self.send(&|| signed(&self.api.delete_object(credentials, &staged)), Bytes::new()).await;
+        let _deleted = self.send(&|keys| signed(&self.api.delete_object(Some(keys), &staged)), Bytes::new()).await;
         let etag = failure::element(&copied?, "ETag").ok_or_else(|| self.failed("a copied part got no ETag"))?;
         let md5 = u128::from_str_radix(etag.trim_matches('"'), 16).unwrap_or_default().to_be_bytes();
         Ok(Part { etag, md5, size })
@@ -182,15 +184,16 @@ impl Bucket {
 
     /// Completes an upload, and returns its size.
     async fn complete(&self, Upload { key, id }: Upload<'_>, parts: &[Part]) -> Result<u64, Error> {
-        let credentials = Some(&self.credentials);
         let size = parts.iter().map(|part| part.size).sum();
         let etags: Vec<_> = parts.iter().map(|part| part.etag.clone()).collect();
-        let complete = || self.api.complete_multipart_upload(credentials, key, id, etags.iter().map(String::as_str));
-        let body = complete().body().into();
-        let response = self.exchange(&|| signed(&complete()), body).await?;
+        let body = self.api.complete_multipart_upload(None, key, id, etags.iter().map(String::as_str)).body();
+        let complete = |keys: &Credentials| {
+            signed(&self.api.complete_multipart_upload(Some(keys), key, id, etags.iter().map(String::as_str)))
+        };
+        let response = self.exchange(&complete, body.into()).await?;
         // An attempt whose response was lost may have completed the upload.
         if failure::is_not_found(&response, "NoSuchUpload") {
-            let found = self.exchange(&|| signed(&self.api.head_object(credentials, key)), Bytes::new()).await?;
+            let found = self.exchange(&|keys| signed(&self.api.head_object(Some(keys), key)), Bytes::new()).await?;
             let digests: Vec<u8> = parts.iter().flat_map(|part| part.md5).collect();
             let expected = format!("{:x}-{}", md5::compute(digests), etags.len());
             if header(&found, ETAG).is_some_and(|etag| etag.trim_matches('"') == expected) {
@@ -198,18 +201,6 @@ impl Bucket {
             }
         }
         self.successful(response).map(|_| size)
-    }
-
-    /// Sends content that the store refuses unless it has this checksum.
-    async fn put<'a>(
-        &self,
-        mut action: impl S3Action<'a> + Sync,
-        digest: md5::Digest,
-        content: Bytes,
-    ) -> Result<Response<Bytes>, Error> {
-        let digest = BASE64_STANDARD.encode(digest.0);
-        action.headers_mut().insert(CONTENT_MD5, digest.clone());
-        self.send(&|| signed(&action).header(CONTENT_MD5, &digest), content).await
     }
 }
 

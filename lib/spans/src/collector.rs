@@ -2,7 +2,7 @@
 
 use crate::settings::Settings;
 use bytes::Bytes;
-use dhow_http::Transport;
+use dhow_http::{Roots, Tls, Transport};
 use dhow_tasks::Duties;
 use dhow_types::{Backoff, Chain};
 use flate2::Compression;
@@ -71,7 +71,8 @@ impl Collector {
     /// Creates a client that records its failures in `duties`, and logs the warnings of its settings.
     pub fn new(settings: Settings, duties: Duties) -> Self {
         settings.warnings.iter().for_each(|setting| tracing::warn!(setting, "a setting for OTLP export has no effect"));
-        let transport = if settings.endpoint.is_secure { Transport::with_system_roots() } else { Transport::Plain };
+        let tls = Tls::new(Roots::file_or_system(settings.ca_file.as_ref()));
+        let transport = if settings.endpoint.is_secure { Transport::Tls(tls) } else { Transport::Plain };
         let duty = format!("OTLP export to {}", settings.endpoint);
         Self { settings, transport, duties, duty }
     }

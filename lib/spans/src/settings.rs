@@ -3,6 +3,7 @@
 use http::uri::{Authority, Scheme};
 use http::{HeaderName, HeaderValue, Uri};
 use percent_encoding::percent_decode_str;
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// How long spans are gathered before they are sent, unless there are enough before.
@@ -10,7 +11,7 @@ const GATHER: Duration = Duration::from_secs(5);
 /// How long a collector may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 /// Variables after `OTEL_EXPORTER_OTLP_` that would change the export in other SDKs and have no effect here.
-const IGNORED: [&str; 4] = ["TIMEOUT", "CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY"];
+const IGNORED: [&str; 3] = ["TIMEOUT", "CLIENT_CERTIFICATE", "CLIENT_KEY"];
 
 /// The names of the settings for one kind of telemetry.
 struct Signal {
@@ -53,6 +54,8 @@ const LOGS: Signal = Signal {
 pub struct Settings {
     /// Where the collector is.
     pub endpoint: Endpoint,
+    /// The certificates to trust instead of the system's CAs.
+    pub ca_file: Option<PathBuf>,
     /// Further headers of each request to it: a key, maybe.
     pub headers: Vec<(HeaderName, HeaderValue)>,
     /// The part of new traces that is kept, from 0 to 1.
@@ -195,6 +198,7 @@ impl Settings {
         let malformed = || SettingsError { name: ATTRIBUTES, value, expected: "`name=value,name=value`" };
         Ok(Some(Self {
             endpoint,
+            ca_file: both("CERTIFICATE").iter().rev().find_map(|name| variable(name)).map(PathBuf::from),
             headers: headers.ok_or_else(hidden)?,
             ratio: 1.0,
             attributes: attributes.ok_or_else(malformed)?,

@@ -51,6 +51,7 @@ impl Tls {
         QuicServerConfig::try_from(config).map_err(identity)
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the peer is one of the cluster's nodes")]
     pub(crate) fn client(&self, peers: &SitePeers) -> Result<QuicClientConfig, QuicError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()?), provider.clone())

@@ -19,7 +19,7 @@ use dhow_client::Client;
 use dhow_engine::{CompileStage, Engine, LoadError, LoadOptions, Program};
 use dhow_health::pull::PullReason;
 use dhow_health::start_reason::StartReason;
-use dhow_image::{Defaults, Image, Keyring, PullError, PullPlan, Registries, Sources, Store};
+use dhow_image::{Defaults, Image, Keyring, PullError, PullPlan, Reference, Registries, Sources, Store};
 use dhow_runtime_contract::{ContainerSpec, PullPolicy};
 use dhow_tasks::Shares;
 use dhow_types::Chain;
@@ -30,7 +30,7 @@ use crate::images::access::ImageAccess;
 use crate::images::built_in::BuiltIn;
 use crate::images::file_programs::FilePrograms;
 use crate::images::toolbox::Toolbox;
-use crate::objects::ObjectReader;
+use crate::objects::{ObjectReader, PullSecret};
 
 /// Different images that are fetched at the same time; more would share the same line.
 const PULLS_MAX: usize = 8;
@@ -337,7 +337,9 @@ fn has_no_program(name: &str, err: &PullError) -> bool {
         | PullError::NotFound { .. }
         | PullError::NotFoundThere { .. }
         | PullError::NotWasm { .. } => true,
-        PullError::Unauthorized { .. } | PullError::Unreachable { .. } => name.starts_with("docker.io/"),
+        PullError::Unauthorized { .. } | PullError::Unreachable { .. } => {
+            Reference::parse(name).is_ok_and(|it| it.is_on_docker_hub())
+        }
         _ => false,
     }
 }
@@ -403,11 +405,7 @@ async fn keyring(objects: &ObjectReader, namespace: &str, names: &BTreeSet<Strin
     let mut faults = Vec::new();
     for name in names {
         let added = match objects.secret(namespace, name).await {
-            Ok(Some(entries)) => match (entries.data.get(CONFIG_JSON), entries.data.get(CONFIG)) {
-                (Some(text), _) => keyring.add_config_json(text).map_err(|err| err.to_string()),
-                (None, Some(text)) => keyring.add_config(text).map_err(|err| err.to_string()),
-                (None, None) => Err(format!("it has neither `{CONFIG_JSON}` nor `{CONFIG}`")),
-            },
+            Ok(Some(secret)) => add_secret(&mut keyring, &secret),
             Ok(None) => Err("it does not exist".to_owned()),
             Err(why) => Err(why),
         };
@@ -416,6 +414,18 @@ async fn keyring(objects: &ObjectReader, namespace: &str, names: &BTreeSet<Strin
         }
     }
     (keyring, faults)
+}
+
+/// Adds the usable entries of a Secret, and fails if it has others.
+fn add_secret(keyring: &mut Keyring, secret: &PullSecret) -> Result<(), String> {
+    let mut own = Keyring::default();
+    let added = match (secret.entries.data.get(CONFIG_JSON), secret.entries.data.get(CONFIG)) {
+        (Some(text), _) => own.add_config_json(text),
+        (None, Some(text)) => own.add_config(text),
+        (None, None) => return Err(format!("it has neither `{CONFIG_JSON}` nor `{CONFIG}`")),
+    };
+    keyring.add_secret(secret.uid.as_deref(), own);
+    added.map_err(|err| err.to_string())
 }
 
 /// What an image says about how it is started holds where the pod says nothing: as with every container runtime,

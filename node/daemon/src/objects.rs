@@ -28,18 +28,33 @@ const DISCONNECTED_WAIT: Duration = Duration::from_secs(5);
 
 type Key = (Source, String, String);
 pub(crate) type Found = Result<Option<Arc<Entries>>, String>;
+type FoundPullSecret = Result<Option<Arc<PullSecret>>, String>;
+
+/// An image pull secret.
+pub(crate) struct PullSecret {
+    /// A copy that the node has saved lacks it.
+    pub(crate) uid: Option<String>,
+    pub(crate) entries: Entries,
+}
 
 /// Fetches ConfigMaps and Secrets; those who need the same one at the same time share a request.
 pub(crate) struct ObjectReader {
     client: Client,
     last_known: Arc<LastKnown>,
     flights: Singleflight<Key, Found>,
+    pull_secrets: Singleflight<(String, String), FoundPullSecret>,
     reads: Shares,
 }
 
 impl ObjectReader {
     pub(crate) fn new(client: Client, last_known: Arc<LastKnown>) -> Self {
-        Self { client, last_known, flights: Singleflight::new(), reads: Shares::new(READS_MAX) }
+        Self {
+            client,
+            last_known,
+            flights: Singleflight::new(),
+            pull_secrets: Singleflight::new(),
+            reads: Shares::new(READS_MAX),
+        }
     }
 
     /// Whether no control node has answered since the node was started, and nothing but what it knew can be had.
@@ -107,8 +122,13 @@ impl ObjectReader {
     }
 
     /// One image pull secret, if it exists.
-    pub(crate) async fn secret(&self, namespace: &str, name: &str) -> Found {
-        self.one(Source::PullSecret, namespace, name).await
+    pub(crate) async fn secret(&self, namespace: &str, name: &str) -> FoundPullSecret {
+        let read = || async move {
+            let tree = self.read(Source::PullSecret, namespace, name).await?;
+            let uid = tree["metadata"]["uid"].as_str().map(str::to_owned);
+            Ok((!tree.is_null()).then(|| Arc::new(PullSecret { uid, entries: entries(Source::PullSecret, &tree) })))
+        };
+        self.pull_secrets.get(&(namespace.to_owned(), name.to_owned()), read).await
     }
 
     async fn one(&self, source: Source, namespace: &str, name: &str) -> Found {
@@ -155,7 +175,7 @@ impl ObjectReader {
             return Ok(kept);
         }
         let tree = match response {
-            Ok(tree) if matches!(source, Source::Claim | Source::Volume) => tree,
+            Ok(tree) if matches!(source, Source::Claim | Source::Volume | Source::PullSecret) => tree,
             Ok(tree) => content(Some(&tree)),
             Err(err) if err.is(404) => Tree::Null,
             Err(err) => return Err(err),

@@ -1,4 +1,5 @@
-//! The node's registry configuration: a YAML file, read once at startup.
+//! The node's registry configuration: a YAML file, read once at startup. Its CA and password files are read again at
+//! each use.
 //!
 //! ```yaml
 //! registries:
@@ -21,24 +22,23 @@
 //! image. Each setting comes from the longest prefix that sets it. Relative paths are resolved against the file's
 //! directory.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use dhow_client::Client;
+use dhow_http::{CredentialError, CredentialFile, Roots, Tls};
 use dhow_outbound::{Proxies, Proxy};
-use dhow_types::ColdSort;
+use dhow_types::Chain;
 use parking_lot::Mutex;
-use rustls::{ClientConfig, RootCertStore};
-use rustls_pki_types::CertificateDer;
-use rustls_pki_types::pem::PemObject;
 use serde::Deserialize;
 
 use crate::Reference;
-use crate::credentials::Credential;
+use crate::credentials::{Credential, Login, NODE};
+use crate::reference::{DOCKER_HUB, DOCKER_HUB_API, normal_registry};
 use crate::signature::PublicKey;
 
 /// What the prefixes call the cluster's own registry, and the files of the node.
@@ -123,13 +123,21 @@ impl Default for Thresholds {
 /// What holds for the images under one prefix.
 #[derive(Debug, Default)]
 struct Rule {
+    /// With the normal spelling of its registry.
     prefix: String,
     mirrors: Vec<Endpoint>,
     proxy: Option<Way>,
-    ca_pem: Option<Vec<u8>>,
+    tls: Option<Tls>,
     plain_http: Option<bool>,
-    credential: Option<Credential>,
+    login: Option<NodeLogin>,
     keys: Option<Vec<PublicKey>>,
+}
+
+/// The node's own account at a registry.
+#[derive(Debug)]
+pub(crate) struct NodeLogin {
+    username: String,
+    password_file: CredentialFile,
 }
 
 /// How registries are reached.
@@ -161,26 +169,20 @@ pub struct Registries {
 
 #[derive(Default)]
 struct Inner {
-    /// The longest prefix first.
     rules: Vec<Rule>,
     thresholds: Thresholds,
-    /// The system's authorities, read when a registry is first asked.
-    system: OnceLock<Vec<CertificateDer<'static>>>,
-    /// TLS settings by the place of the rule that they are made for.
-    tls: Mutex<BTreeMap<Option<usize>, Arc<ClientConfig>>>,
+    /// For the images whose rules have no `caFile`.
+    system_tls: Tls,
     address_filter: Mutex<Option<AddressFilter>>,
 }
 
 impl Registries {
     /// Reads a configuration and all files that it names.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let text = String::from_utf8(read(path)?)
-            .map_err(|_| ConfigError::Malformed { path: path.to_owned(), why: "it is not UTF-8".to_owned() })?;
-        let document: Document = match text.trim() {
-            "" => Document::default(),
-            _ => serde_yaml::from_str(&text)
-                .map_err(|err| ConfigError::Malformed { path: path.to_owned(), why: err.to_string() })?,
-        };
+        let malformed = |why: String| ConfigError::Malformed { path: path.to_owned(), why };
+        let bytes = read(path)?;
+        let text = dhow_types::decode_text(&bytes).map_err(|error| malformed(error.to_string()))?;
+        let document: Document = dhow_yaml::from_str(&text).map_err(|error| malformed(error.to_string()))?;
         Self::build(document, path.parent().unwrap_or(Path::new(".")))
     }
 
@@ -191,12 +193,15 @@ impl Registries {
             let why = format!("`lowPercent` ({low_percent}) must be less than `highPercent` ({high_percent})");
             return Err(ConfigError::Setting { prefix: "garbageCollection".to_owned(), why });
         }
-        let mut rules = registries.into_iter().map(|entry| rule(entry, dir)).collect::<Result<Vec<_>, _>>()?;
-        rules.cold_sort_by_key(|rule| std::cmp::Reverse(if rule.prefix == EVERYTHING { 0 } else { rule.prefix.len() }));
-        if let Some(twice) = rules.windows(2).find(|pair| pair[0].prefix == pair[1].prefix) {
+        // Entries for different spellings of one registry are combined.
+        let mut prefixes = BTreeSet::new();
+        if let Some(twice) =
+            registries.iter().find(|entry| !prefixes.insert(entry.prefix.trim_end_matches('/').to_owned()))
+        {
             let why = "there are two entries with this prefix".to_owned();
-            return Err(ConfigError::Setting { prefix: twice[0].prefix.clone(), why });
+            return Err(ConfigError::Setting { prefix: twice.prefix.clone(), why });
         }
+        let rules = registries.into_iter().map(|entry| rule(entry, dir)).collect::<Result<Vec<_>, _>>()?;
         Ok(Self { inner: Arc::new(Inner { rules, thresholds: garbage_collection, ..Inner::default() }) })
     }
 
@@ -208,9 +213,8 @@ impl Registries {
 
     /// Returns the filter for a registry, its token server and the targets of its redirects.
     pub(crate) fn address_filter(&self, registry: &Endpoint) -> Option<AddressFilter> {
-        let names =
-            |rule: &Rule| rule.prefix.split('/').next() == Some(&registry.authority) || rule.mirrors.contains(registry);
-        self.inner.address_filter.lock().filter(|_| !self.inner.rules.iter().any(names))
+        let is_mirror = self.inner.rules.iter().any(|rule| rule.mirrors.contains(registry));
+        self.inner.address_filter.lock().filter(|_| !is_mirror && !self.names_registry(&registry.authority))
     }
 
     /// When images are removed.
@@ -224,7 +228,7 @@ impl Registries {
         let Ok(Reference { registry: Some(host), .. }) = Reference::parse(image) else { return image };
         let rest = &image[host.len() + 1..];
         let is_own = cluster.has_server(&host)
-            && !self.inner.rules.iter().any(|rule| rule.prefix.split('/').next() == Some(&host))
+            && !self.names_registry(&host)
             && Reference::parse(rest).is_ok_and(|short| short.registry.is_none());
         if is_own { rest } else { image }
     }
@@ -233,7 +237,7 @@ impl Registries {
     pub(crate) fn endpoints(&self, registry: &str, name: &str) -> Vec<Endpoint> {
         let mirrors = self.setting(name, |rule| (!rule.mirrors.is_empty()).then_some(&rule.mirrors));
         let plain = self.setting(name, |rule| rule.plain_http).unwrap_or(false);
-        let authority = if registry == "docker.io" { "registry-1.docker.io" } else { registry };
+        let authority = if normal_registry(registry) == DOCKER_HUB { DOCKER_HUB_API } else { registry };
         let origin = Endpoint { plain, authority: authority.to_owned(), base: BASE.to_owned() };
         mirrors.into_iter().flatten().cloned().chain([origin]).collect()
     }
@@ -247,9 +251,10 @@ impl Registries {
         }
     }
 
-    /// The node's own credential for what lies under `name`.
-    pub(crate) fn credential(&self, name: &str) -> Option<&Credential> {
-        self.setting(name, |rule| rule.credential.as_ref())
+    /// Returns the node's own login for a repository at a registry or mirror.
+    pub(crate) fn login(&self, place: &Endpoint, repository: &str) -> Option<&NodeLogin> {
+        let name = format!("{}/{}", normal_registry(&place.authority), place.repository(repository));
+        self.setting(&name, |rule| rule.login.as_ref())
     }
 
     /// The keys one of which must have signed the image; `None` if none need to.
@@ -263,36 +268,42 @@ impl Registries {
     }
 
     /// TLS settings for what lies under `name`.
-    pub(crate) fn tls(&self, name: &str) -> Result<Arc<ClientConfig>, rustls::Error> {
-        let rules = &self.inner.rules;
-        let rule = rules.iter().position(|rule| rule.ca_pem.is_some() && under(name, &rule.prefix));
-        if let Some(tls) = self.inner.tls.lock().get(&rule) {
-            return Ok(tls.clone());
-        }
-        let mut roots = RootCertStore::empty();
-        let system = self.inner.system.get_or_init(dhow_http::system_roots);
-        roots.add_parsable_certificates(system.iter().cloned());
-        let own = rule.and_then(|at| rules[at].ca_pem.as_deref()).unwrap_or_default();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(own).flatten());
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let mut tls = ClientConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        tls.alpn_protocols = vec![b"http/1.1".to_vec()];
-        let tls = Arc::new(tls);
-        self.inner.tls.lock().insert(rule, tls.clone());
-        Ok(tls)
+    pub(crate) fn tls(&self, name: &str) -> &Tls {
+        self.setting(name, |rule| rule.tls.as_ref()).unwrap_or(&self.inner.system_tls)
     }
 
+    /// Returns a setting of the most specific rule that has it, or of the first among equally specific ones.
     fn setting<'a, T>(&'a self, name: &str, of: impl Fn(&'a Rule) -> Option<T>) -> Option<T> {
-        self.inner.rules.iter().filter(|rule| under(name, &rule.prefix)).find_map(of)
+        let found = self.inner.rules.iter().filter_map(|rule| Some((matched_bytes(name, &rule.prefix)?, of(rule)?)));
+        found.rev().max_by_key(|(bytes, _)| *bytes).map(|(_, setting)| setting)
+    }
+
+    fn names_registry(&self, authority: &str) -> bool {
+        let registry = normal_registry(authority);
+        self.inner.rules.iter().any(|rule| rule.prefix.split('/').next() == Some(&registry))
+    }
+}
+
+impl NodeLogin {
+    /// Reads the current password.
+    pub(crate) async fn read(&self) -> Result<Login, String> {
+        let content = self.password_file.read().await.map_err(|error| Chain(&error).to_string())?;
+        self.with_password(content)
+    }
+
+    fn with_password(&self, content: Vec<u8>) -> Result<Login, String> {
+        let path = self.password_file.path().display();
+        let password = String::from_utf8(content).map_err(|_| format!("`{path}` is not valid UTF-8"))?;
+        let password = password.trim_end_matches(['\r', '\n']).to_owned();
+        let credential = Credential::Password { username: self.username.clone(), password };
+        Ok(Login { holder: Some(NODE.to_owned()), credential })
     }
 }
 
 /// What the rules' prefixes are compared with: `registry/repository`, `cluster/repository`, `file/path`.
 pub(crate) fn full_name(reference: &Reference) -> String {
-    format!("{}/{}", reference.registry.as_deref().unwrap_or(CLUSTER), reference.repository)
+    let Reference { registry, repository, .. } = reference.normalized();
+    format!("{}/{repository}", registry.as_deref().unwrap_or(CLUSTER))
 }
 
 /// The same of a file of the node.
@@ -300,9 +311,19 @@ pub(crate) fn file_name(path: &Path) -> String {
     format!("{FILES}{}", path.display())
 }
 
-/// Whether a name lies under a prefix: whole parts of a path, so that `a.b/c` does not stand for `a.b/cd`.
-fn under(name: &str, prefix: &str) -> bool {
-    prefix == EVERYTHING || name.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+/// Returns how much of a full name a prefix matches, if it does. It matches whole segments, so `a.b/c` does not match
+/// `a.b/cd`.
+fn matched_bytes(name: &str, prefix: &str) -> Option<usize> {
+    if prefix == EVERYTHING {
+        return Some(0);
+    }
+    if name.strip_prefix(prefix).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
+        return Some(prefix.len());
+    }
+    // A prefix with one segment after Docker Hub's name is an owner, or else a repository without one.
+    let is_short_name =
+        prefix.starts_with(DOCKER_HUB) && Reference::parse(prefix).is_ok_and(|it| full_name(&it) == name);
+    is_short_name.then_some(name.len())
 }
 
 fn rule(entry: Entry, dir: &Path) -> Result<Rule, ConfigError> {
@@ -322,16 +343,18 @@ fn rule(entry: Entry, dir: &Path) -> Result<Rule, ConfigError> {
         address => Proxy::parse(address).map(Way::Through).map_err(|err| refuse(format!("`proxy`: {err}"))),
     });
     let proxy = proxy.transpose()?;
-    let ca_pem = ca_file.map(|path| read(&dir.join(path))).transpose()?;
-    if ca_pem.as_ref().is_some_and(|pem| CertificateDer::pem_slice_iter(pem).flatten().next().is_none()) {
-        return Err(refuse("`caFile` contains no PEM certificate".to_owned()));
+    let tls = ca_file.map(|path| Tls::new(Roots::SystemAndFile(CredentialFile::new(dir.join(path)))));
+    if let Some(tls) = &tls {
+        tls.config_blocking().map_err(|error| refuse(format!("`caFile`: {}", Chain(&error))))?;
     }
-    let credential = match (username, password_file) {
+    let login = match (username, password_file) {
         (None, None) => None,
         (Some(username), Some(path)) => {
-            let password = String::from_utf8(read(&dir.join(path))?)
-                .map_err(|_| refuse("`passwordFile` is not valid UTF-8".to_owned()))?;
-            Some(Credential::Password { username, password: password.trim_end_matches(['\r', '\n']).to_owned() })
+            let login = NodeLogin { username, password_file: CredentialFile::new(dir.join(path)) };
+            let content = login.password_file.read_blocking();
+            let content = content.map_err(|CredentialError { path, source }| ConfigError::Io { path, source })?;
+            login.with_password(content).map_err(|why| refuse(format!("`passwordFile`: {why}")))?;
+            Some(login)
         }
         _ => return Err(refuse("`username` and `passwordFile` must be set together".to_owned())),
     };
@@ -341,7 +364,9 @@ fn rule(entry: Entry, dir: &Path) -> Result<Rule, ConfigError> {
         PublicKey::from_pem(&pem).map_err(|why| refuse(format!("the key `{}`: {why}", path.display())))
     };
     let keys = signature_keys.map(|paths| paths.into_iter().map(key).collect()).transpose()?;
-    Ok(Rule { prefix, mirrors, proxy, ca_pem, plain_http, credential, keys })
+    let (registry, path) = prefix.split_at(prefix.find('/').unwrap_or(prefix.len()));
+    let prefix = normal_registry(registry) + path;
+    Ok(Rule { prefix, mirrors, proxy, tls, plain_http, login, keys })
 }
 
 /// The protocol's own place at a host.
@@ -391,8 +416,6 @@ fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
 
 #[cfg(test)]
 mod tests {
-    use dhow_types::Chain;
-
     use super::*;
 
     fn load(text: &str) -> Result<Registries, String> {
@@ -401,6 +424,39 @@ mod tests {
         let path = dir.path().join("registries.yaml");
         fs::write(&path, text).unwrap();
         Registries::load(&path).map_err(|err| Chain(&err).to_string())
+    }
+
+    /// Returns the user name that each endpoint of an image gets.
+    fn users<'a>(registries: &'a Registries, image: &str) -> Vec<Option<&'a str>> {
+        let reference = Reference::parse(image).unwrap().normalized();
+        let places = registries.endpoints(reference.registry.as_deref().unwrap(), &full_name(&reference));
+        let user = |place: &Endpoint| registries.login(place, &reference.repository).map(|it| it.username.as_str());
+        places.iter().map(user).collect()
+    }
+
+    #[test]
+    fn every_spelling_of_a_registry_has_the_same_settings() {
+        for (prefix, image, applies) in [
+            ("docker.io", "docker.io/team/x", true),
+            ("docker.io", "index.docker.io/team/x", true),
+            ("docker.io/team", "registry-1.docker.io/team/x", true),
+            ("registry-1.docker.io", "docker.io/x", true),
+            ("docker.io/library", "docker.io/x", true),
+            ("docker.io/x", "docker.io/x", true),
+            ("docker.io/x", "docker.io/library/x", true),
+            ("docker.io/x", "docker.io/library/xy", false),
+            ("docker.io/library", "docker.io/team/x", false),
+            ("docker.io", "docker.io.example/x", false),
+            ("A.example:5000", "a.EXAMPLE:5000/x", true),
+        ] {
+            let entry = format!("prefix: '{prefix}', username: u, passwordFile: password, mirrors: ['https://m']");
+            let registries = load(&format!("registries: [{{{entry}}}]")).unwrap();
+            let expected = if applies { vec![None, Some("u")] } else { vec![None] };
+            assert_eq!(users(&registries, image), expected, "{prefix} {image}");
+        }
+        let two = "registries: [{prefix: docker.io, mirrors: ['https://m']},
+            {prefix: registry-1.docker.io, username: u, passwordFile: password}]";
+        assert_eq!(users(&load(two).unwrap(), "docker.io/x"), [None, Some("u")]);
     }
 
     #[test]
@@ -433,9 +489,8 @@ mod tests {
             (proxy("c.example/x").as_deref(), proxy("c.example/near"), proxy("b.example/x")),
             (Some("p:3128"), None, None)
         );
-        let expected = Credential::Password { username: "u".to_owned(), password: "secret".to_owned() };
-        assert_eq!(registries.credential("a.example/team/x"), Some(&expected));
-        assert_eq!(registries.credential("a.example/x"), None);
+        assert_eq!(users(&registries, "a.example/team/x"), [None, Some("u")]);
+        assert_eq!(users(&registries, "a.example/x"), [None, None]);
         assert_eq!(registries.thresholds(), Thresholds { high_percent: 85, low_percent: 80, min_age_seconds: 120 });
     }
 

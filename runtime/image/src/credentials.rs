@@ -9,6 +9,8 @@ use dhow_types::ColdSort;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
+use crate::reference::normal_registry;
+
 /// With padding or without, as a kubelet takes it.
 const AUTH: GeneralPurpose = GeneralPurpose::new(
     &alphabet::STANDARD,
@@ -58,10 +60,21 @@ impl Credential {
     }
 }
 
+/// The [holder](Login::holder) of a login in the node's registry configuration. No Secret has this UID.
+pub(crate) const NODE: &str = "node";
+
+/// A credential and its origin.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Login {
+    /// The UID of the Secret that it is from, or [`NODE`]. It stays the same when the credential is renewed.
+    pub(crate) holder: Option<String>,
+    pub(crate) credential: Credential,
+}
+
 /// Credentials by the registries that they are for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Keyring {
-    entries: Vec<(Place, Credential)>,
+    entries: Vec<(Place, Login)>,
 }
 
 /// What an entry is for: a host, maybe with a port, and the beginning of a repository.
@@ -106,11 +119,17 @@ impl Keyring {
         self.add(serde_json::from_slice(text).map_err(invalid)?)
     }
 
+    /// Adds the entries of the Secret with this UID.
+    pub fn add_secret(&mut self, uid: Option<&str>, secret: Keyring) {
+        let held = |(place, login)| (place, Login { holder: uid.map(str::to_owned), ..login });
+        self.entries.extend(secret.entries.into_iter().map(held));
+    }
+
     fn add(&mut self, auths: BTreeMap<String, Auth>) -> Result<(), InvalidKeyring> {
         let mut bad = Vec::new();
         for (place, auth) in auths {
             match credential(auth) {
-                Some(Some(credential)) => self.entries.push((Place::parse(&place), credential)),
+                Some(Some(credential)) => self.entries.push((Place::parse(&place), Login { holder: None, credential })),
                 Some(None) => {}
                 None => bad.push(format!("`{place}`")),
             }
@@ -122,11 +141,12 @@ impl Keyring {
     }
 
     /// The credentials that are meant for a repository at a registry, the most particular ones first.
-    pub(crate) fn matching(&self, authority: &str, repository: &str) -> Vec<&Credential> {
-        let (host, port) = split_port(authority);
+    pub(crate) fn matching(&self, authority: &str, repository: &str) -> Vec<Login> {
+        let authority = normal_registry(authority);
+        let (host, port) = split_port(&authority);
         let mut found: Vec<_> = self.entries.iter().filter(|(place, _)| place.is_for(host, port, repository)).collect();
         found.cold_sort_by_key(|(place, _)| std::cmp::Reverse((place.path.len(), place.host.len())));
-        found.into_iter().map(|(_, credential)| credential).collect()
+        found.into_iter().map(|(_, login)| login.clone()).collect()
     }
 }
 
@@ -158,13 +178,12 @@ impl Place {
         let text = text.split_once("://").map_or(text, |(_, rest)| rest).trim_end_matches('/');
         let text = text.strip_suffix("/v1").or_else(|| text.strip_suffix("/v2")).unwrap_or(text);
         let (authority, path) = text.split_once('/').unwrap_or((text, ""));
-        let (host, port) = split_port(authority);
-        let host = if host == "index.docker.io" { "docker.io" } else { host };
+        let authority = normal_registry(authority);
+        let (host, port) = split_port(&authority);
         Self { host: host.to_owned(), port: port.map(str::to_owned), path: path.to_owned() }
     }
 
     fn is_for(&self, host: &str, port: Option<&str>, repository: &str) -> bool {
-        let host = if host == "registry-1.docker.io" { "docker.io" } else { host };
         let below = repository.strip_prefix(&self.path).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         self.port.as_deref() == port && host_matches(host, &self.host) && (self.path.is_empty() || below)
     }
@@ -200,7 +219,7 @@ mod tests {
     use super::*;
 
     fn users(keyring: &Keyring, authority: &str, repository: &str) -> Vec<String> {
-        let name = |credential: &Credential| match credential {
+        let name = |login: Login| match login.credential {
             Credential::Password { username, password } => format!("{username}:{password}"),
             other => format!("{other:?}"),
         };
@@ -233,6 +252,7 @@ mod tests {
             ("r-1-eu.c.example", "y", &["part:x"]),
             ("r-1-us.c.example", "y", &[]),
             ("registry-1.docker.io", "library/y", &["hub:x"]),
+            ("A.Example", "x", &["u:p:q"]),
             ("tok.example", "y", &["Identity"]),
             ("own.example", "y", &["Registry"]),
             ("empty.example", "y", &[]),

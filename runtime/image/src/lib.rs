@@ -15,12 +15,14 @@
 //! * If the configuration requires a signature, it is verified before the program is fetched.
 //! * One signature covers a release. The install script and an updating agent check it with a key on the machine before
 //!   they run or replace anything. The registry is not trusted.
-//! * If pulling an image required credentials, each later user of the image must present credentials too.
+//! * If pulling an image required credentials, each later user of the image must have the same Secret or the same
+//!   credential as one who had access, or else pull it again.
 //! * Does not know what a program contains or how it is run.
 
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests have no tenants"))]
 
 mod archive;
+mod authorized;
 mod challenge;
 mod config;
 mod credentials;

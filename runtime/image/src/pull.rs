@@ -18,8 +18,9 @@ use hyper::body::Incoming;
 use serde::Deserialize;
 use tokio::time::timeout;
 
-use crate::config::{Registries, full_name};
-use crate::credentials::{Credential, Keyring};
+use crate::authorized::Authorized;
+use crate::config::{Endpoint, Registries, full_name};
+use crate::credentials::{Keyring, Login, NODE};
 use crate::download::Download;
 use crate::manifest::{
     Content, Descriptor, INDEX, ImageConfig, Index, MANIFEST_ACCEPT, MANIFEST_BYTES_MAX, Manifest, digest_of,
@@ -163,47 +164,53 @@ pub struct Sources<'a> {
     pub had: &'a BTreeSet<String>,
 }
 
+/// The decision whether a caller may use a stored image.
+pub(crate) enum Admission {
+    Refused,
+    /// The caller needs no credential.
+    Free,
+    By(Login),
+}
+
 impl Sources<'_> {
-    /// What may be shown to a registry, in this order.
-    fn credentials(&self, authority: &str, repository: &str) -> Vec<Credential> {
-        let secrets = self.secrets.matching(authority, repository).into_iter();
-        let own = self.registries.credential(&format!("{authority}/{repository}"));
-        secrets.chain(own).cloned().collect()
+    /// Returns the logins to try at an endpoint, in order, and the reason if the node's own is missing from them.
+    async fn logins(&self, place: &Endpoint, repository: &str) -> (Vec<Login>, Option<String>) {
+        let mut logins = self.secrets.matching(&place.authority, &place.repository(repository));
+        let Some(own) = self.registries.login(place, repository) else { return (logins, None) };
+        let fault = own.read().await.map(|login| logins.push(login)).err();
+        (logins, fault)
     }
 
-    /// Whether the caller may use the stored image: it has the required signature, and if the pull needed credentials,
-    /// the caller presents the same ones.
-    pub(crate) fn is_authorized(&self, reference: &Reference, record: &Record) -> bool {
-        if !is_signed(self.registries.keys(&full_name(reference)), record) {
-            return false;
-        }
-        if self.had.contains(&record.manifest) {
-            return true;
-        }
-        let (Some(shown), Some(registry)) = (&record.shown, &reference.registry) else { return true };
+    /// A stored image must have the required signature. If its pull needed a credential, the caller must have one of
+    /// the Secrets or credentials in its record.
+    pub(crate) async fn admission(&self, reference: &Reference, record: &Record) -> Admission {
         let full = full_name(reference);
-        let repository = repository(reference);
-        let places = self.registries.endpoints(registry, &full);
-        places.iter().any(|place| {
-            let credentials = self.credentials(&place.authority, &place.repository(&repository));
-            credentials.iter().any(|credential| credential.fingerprint() == *shown)
-        })
+        if !is_signed(self.registries.keys(&full), record) {
+            return Admission::Refused;
+        }
+        let Reference { registry: Some(registry), repository, .. } = reference.normalized() else {
+            return Admission::Free;
+        };
+        if record.authorized.is_everyone() || self.had.contains(&record.manifest) {
+            return Admission::Free;
+        }
+        for place in self.registries.endpoints(&registry, &full) {
+            if record.authorized.has_holder(NODE) && self.registries.login(&place, &repository).is_some() {
+                return Admission::Free;
+            }
+            // The pull that follows a refusal reports an unreadable password.
+            let (logins, _) = self.logins(&place, &repository).await;
+            if let Some(login) = logins.into_iter().find(|login| record.authorized.admits(login)) {
+                return Admission::By(login);
+            }
+        }
+        Admission::Refused
     }
 }
 
 /// Whether an image on the node has a signature by one of these keys, if there have to be any.
 fn is_signed(keys: Option<&[PublicKey]>, record: &Record) -> bool {
     keys.is_none_or(|keys| keys.iter().any(|key| Some(key.fingerprint()) == record.signed_by))
-}
-
-/// The path that a registry knows the image by. Docker's hub keeps what has no owner under `library`.
-fn repository(reference: &Reference) -> String {
-    match &reference.registry {
-        Some(host) if host == "docker.io" && !reference.repository.contains('/') => {
-            format!("library/{}", reference.repository)
-        }
-        _ => reference.repository.clone(),
-    }
 }
 
 /// Resolves `reference` at its registries, fetches what the store lacks, and records the image under `name`.
@@ -214,7 +221,7 @@ pub(crate) async fn fetch(
     name: String,
 ) -> Result<Image, PullError> {
     let full = full_name(reference);
-    let repository = repository(reference);
+    let repository = reference.normalized().repository;
     let keys = sources.registries.keys(&full);
     let pull = |from| Pull { store, name: &name, reference, repository: &repository, keys, from };
     let Some(registry) = &reference.registry else {
@@ -224,9 +231,12 @@ pub(crate) async fn fetch(
     let places = sources.registries.endpoints(registry, &full);
     let mut last = None;
     for place in places {
-        let credentials = sources.credentials(&place.authority, &place.repository(&repository));
+        let (logins, fault) = sources.logins(&place, &repository).await;
+        if let Some(why) = &fault {
+            tracing::warn!(name, why, "pulling an image without the node's own login");
+        }
         let authority = place.authority.clone();
-        let remote = Remote::new((&name, &full, &repository), place, sources.registries, credentials);
+        let remote = Remote::new((&name, &full, &repository), place, sources.registries, logins);
         match pull(Source::Remote(Box::new(remote))).run().await {
             Ok(image) => return Ok(image),
             // Nothing that another place says could help.
@@ -238,7 +248,10 @@ pub(crate) async fn fetch(
             ) => {
                 return Err(error);
             }
-            Err(error) => {
+            Err(mut error) => {
+                if let (PullError::Unauthorized { detail, .. }, Some(why)) = (&mut error, fault) {
+                    detail.push_str(&format!("; the node's `passwordFile` was not used: {why}"));
+                }
                 tracing::debug!(authority, error = chain(&error), "pulling an image from this endpoint failed");
                 last = Some(error);
             }
@@ -278,11 +291,11 @@ impl Pull<'_> {
             Some(known) => known,
             None => self.parts(&manifest).await?,
         };
-        let shown = match &self.from {
-            Source::Cluster(_) => None,
-            Source::Remote(remote) => remote.shown(),
+        let authorized = match &self.from {
+            Source::Cluster(_) => Authorized::default(),
+            Source::Remote(remote) => remote.authorized(),
         };
-        let record = Record { manifest: digest, parts, signed_by, shown };
+        let record = Record { manifest: digest, parts, signed_by, authorized };
         self.store.name(self.name, &record).await?;
         manifest.layers.iter().for_each(|layer| self.store.downloads().remove(&self.download_key(layer)));
         Ok(self.store.image(self.name, &record, already_present))
@@ -303,7 +316,7 @@ impl Pull<'_> {
         if answer.status() != StatusCode::OK || digest != Some(record.manifest.as_bytes()) {
             return Ok(None);
         }
-        let record = Record { shown: remote.shown(), ..record };
+        let record = Record { authorized: remote.authorized(), ..record };
         self.store.name(self.name, &record).await?;
         Ok(Some(self.store.image(self.name, &record, true)))
     }

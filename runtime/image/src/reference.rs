@@ -9,6 +9,11 @@ const TAG_DEFAULT: &str = "latest";
 const REPOSITORY_BYTES_MAX: usize = 255;
 const TAG_BYTES_MAX: usize = 128;
 
+/// The name of Docker Hub in references and settings, the host of its API, and the name in Docker's `config.json`.
+pub(crate) const DOCKER_HUB: &str = "docker.io";
+pub(crate) const DOCKER_HUB_API: &str = "registry-1.docker.io";
+const DOCKER_HUB_INDEX: &str = "index.docker.io";
+
 /// The name of an image, in parts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Reference {
@@ -43,6 +48,28 @@ impl Reference {
     pub fn wanted(&self) -> &str {
         self.digest.as_deref().or(self.tag.as_deref()).unwrap_or(TAG_DEFAULT)
     }
+
+    /// Returns the one spelling of this name by which settings and credentials are looked up. Docker Hub is
+    /// `docker.io`, and its repositories without an owner are below `library`.
+    #[must_use]
+    pub fn normalized(&self) -> Self {
+        let mut normal = Self { registry: self.registry.as_deref().map(normal_registry), ..self.clone() };
+        if normal.is_on_docker_hub() && !normal.repository.contains('/') {
+            normal.repository.insert_str(0, "library/");
+        }
+        normal
+    }
+
+    /// Returns whether the registry is Docker Hub, by any of its names.
+    pub fn is_on_docker_hub(&self) -> bool {
+        self.registry.as_deref().is_some_and(|registry| normal_registry(registry) == DOCKER_HUB)
+    }
+}
+
+/// Returns the one spelling of a registry's host, with its port if it has one.
+pub(crate) fn normal_registry(authority: &str) -> String {
+    let lower = authority.to_ascii_lowercase();
+    if [DOCKER_HUB_API, DOCKER_HUB_INDEX].contains(&lower.as_str()) { DOCKER_HUB.to_owned() } else { lower }
 }
 
 impl FromStr for Reference {

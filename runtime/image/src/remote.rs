@@ -26,9 +26,10 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
+use crate::authorized::Authorized;
 use crate::challenge::Challenge;
 use crate::config::{Endpoint, Registries};
-use crate::credentials::Credential;
+use crate::credentials::{Credential, Login};
 use crate::pull::{PullError, chain};
 
 /// How long dialling may take, name look-up, TCP and TLS together.
@@ -57,11 +58,13 @@ pub(crate) struct Remote<'a> {
     name: &'a str,
     endpoint: Endpoint,
     registries: &'a Registries,
-    /// What may be shown, in this order.
-    credentials: Vec<Credential>,
+    /// The start of each message about a failure.
+    context: String,
+    /// The logins to try, in this order.
+    logins: Vec<Login>,
     authorization: Option<HeaderValue>,
-    /// What was shown, if something was.
-    shown: Option<String>,
+    /// The login that the registry has accepted, if it needed one.
+    accepted: Option<Login>,
     connection: Option<Connection>,
 }
 
@@ -145,12 +148,12 @@ pub(crate) async fn download(url: &str) -> Result<Bytes, String> {
     let uri = url.parse().ok().filter(|uri: &Uri| matches!(uri.scheme_str(), Some("http" | "https")));
     let uri = uri.ok_or("it is not an HTTP or HTTPS URL")?;
     let authority = uri.authority().map(ToString::to_string).unwrap_or_default();
-    let prefix = format!("the registry `{authority}`: ");
     let endpoint = Endpoint { plain: uri.scheme() == Some(&Scheme::HTTP), authority, base: String::new() };
     let registries = Registries::default();
     let mut remote = Remote::new((url, "", ""), endpoint, &registries, Vec::new());
+    remote.context.clear();
     let response = remote.follow(&uri, &RegistryRequest::new("*/*")).await.map_err(|error| match error {
-        PullError::Unreachable { detail, .. } => detail.trim_start_matches(&prefix).to_owned(),
+        PullError::Unreachable { detail, .. } => detail,
         other => chain(&other),
     })?;
     if response.status() != StatusCode::OK {
@@ -166,12 +169,21 @@ impl<'a> Remote<'a> {
         (image, name, repository): (&'a str, &'a str, &'a str),
         endpoint: Endpoint,
         registries: &'a Registries,
-        credentials: Vec<Credential>,
+        logins: Vec<Login>,
     ) -> Self {
-        let authorization = None;
-        let shown = None;
-        let connection = None;
-        Self { image, repository, name, endpoint, registries, credentials, authorization, shown, connection }
+        let context = format!("the registry `{}`: ", endpoint.authority);
+        Self {
+            image,
+            repository,
+            name,
+            endpoint,
+            registries,
+            context,
+            logins,
+            authorization: None,
+            accepted: None,
+            connection: None,
+        }
     }
 
     /// Where it is, for people.
@@ -179,9 +191,9 @@ impl<'a> Remote<'a> {
         &self.endpoint.authority
     }
 
-    /// The fingerprint of what had to be shown; `None` where anybody is let in.
-    pub(crate) fn shown(&self) -> Option<String> {
-        self.shown.clone()
+    /// Returns who has had access so far.
+    pub(crate) fn authorized(&self) -> Authorized {
+        Authorized::by_pull(self.accepted.as_ref())
     }
 
     /// Asks for something below the repository; any status but a refusal that a credential could turn is an answer.
@@ -199,12 +211,12 @@ impl<'a> Remote<'a> {
         }
         let Some(challenge) = Challenge::of(answer.headers()) else { return Ok(answer) };
         let mut refused = self.refused(answer).await;
-        let mut candidates: Vec<_> = std::mem::take(&mut self.credentials).into_iter().map(Some).collect();
+        let mut candidates: Vec<_> = std::mem::take(&mut self.logins).into_iter().map(Some).collect();
         if candidates.is_empty() {
             candidates.push(None);
         }
-        for credential in candidates {
-            let authorization = match self.authorize(&challenge, credential.as_ref()).await {
+        for login in candidates {
+            let authorization = match self.authorize(&challenge, login.as_ref().map(|login| &login.credential)).await {
                 Ok(Some(authorization)) => authorization,
                 Ok(None) => continue,
                 Err(error) => {
@@ -219,8 +231,8 @@ impl<'a> Remote<'a> {
                 continue;
             }
             self.authorization = Some(authorization);
-            self.shown = credential.as_ref().map(Credential::fingerprint);
-            self.credentials = credential.into_iter().collect();
+            self.logins = login.iter().cloned().collect();
+            self.accepted = login;
             return Ok(answer);
         }
         Err(refused)
@@ -267,7 +279,15 @@ impl<'a> Remote<'a> {
             }
         };
         let answer = self.follow(&url, &question).await?;
-        if answer.status() != StatusCode::OK {
+        let status = answer.status();
+        if status == StatusCode::TOO_MANY_REQUESTS || status == StatusCode::REQUEST_TIMEOUT || status.is_server_error()
+        {
+            let body = self.small(answer.into_body()).await.unwrap_or_default();
+            return Err(
+                self.unreachable(format!("its token server `{realm}` returned {status}: {}", body_excerpt(&body)))
+            );
+        }
+        if status != StatusCode::OK {
             return Err(self.refused(answer).await);
         }
         let body = self.small(answer.into_body()).await?;
@@ -393,7 +413,7 @@ impl<'a> Remote<'a> {
         let tls = if *plain {
             None
         } else {
-            let tls = self.registries.tls(self.name).map_err(|err| self.unreachable(chain(&err)))?;
+            let tls = self.registries.tls(self.name).config().await.map_err(|err| self.unreachable(chain(&err)))?;
             let name = ServerName::try_from(host.clone()).map_err(io::Error::other).map_err(failed)?;
             Some((TlsConnector::from(tls), name))
         };
@@ -434,7 +454,7 @@ impl<'a> Remote<'a> {
     }
 
     fn unreachable(&self, detail: String) -> PullError {
-        let detail = format!("the registry `{}`: {detail}", self.endpoint.authority);
+        let detail = format!("{}{detail}", self.context);
         PullError::Unreachable { name: self.image.to_owned(), detail }
     }
 }

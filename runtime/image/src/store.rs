@@ -24,10 +24,12 @@ use dhow_tasks::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::authorized::Authorized;
 use crate::config::file_name;
+use crate::credentials::Login;
 use crate::download::{Download, Downloads};
 use crate::manifest::{Defaults, digest_of};
-use crate::pull::{self, PullError, Sources};
+use crate::pull::{self, Admission, PullError, Sources};
 use crate::{IMAGE_BYTES_MAX, Reference};
 
 use checksums::Checksums;
@@ -291,8 +293,18 @@ impl Store {
         sources: Sources<'_>,
     ) -> Result<Option<Image>, PullError> {
         let Some(record) = self.record(name) else { return Ok(None) };
-        if record.parts.lacks_grants() || !sources.is_authorized(reference, &record) {
+        if record.parts.lacks_grants() {
             return Ok(None);
+        }
+        match sources.admission(reference, &record).await {
+            Admission::Refused => return Ok(None),
+            Admission::By(login) if record.authorized.with(&login) != record.authorized => {
+                // A full disk must not keep a stored image from starting.
+                if let Err(error) = self.authorize(name, &record.manifest, login).await {
+                    tracing::warn!(name, error = pull::chain(&error), "recording the user of an image failed");
+                }
+            }
+            Admission::By(_) | Admission::Free => {}
         }
         Ok(self.has(&record.parts).await?.then(|| self.image(name, &record, true)))
     }
@@ -493,17 +505,41 @@ impl Store {
 
     /// Remembers what a name means.
     pub(crate) async fn name(&self, name: &str, record: &Record) -> Result<(), PullError> {
+        let mut record = record.clone();
+        let change = move |known: Option<&Record>| {
+            if let Some(same) = known.filter(|known| known.manifest == record.manifest) {
+                record.authorized = record.authorized.after(&same.authorized);
+            }
+            Some(record)
+        };
+        self.change_record(name, change).await
+    }
+
+    /// Adds an admitted login to the record of a name, unless the name stands for another image by now.
+    async fn authorize(&self, name: &str, manifest: &str, login: Login) -> Result<(), PullError> {
+        let manifest = manifest.to_owned();
+        let change = move |known: Option<&Record>| {
+            let same = known.filter(|known| known.manifest == manifest)?;
+            Some(Record { authorized: same.authorized.with(&login), ..same.clone() })
+        };
+        self.change_record(name, change).await
+    }
+
+    /// Replaces the record of a name with the one that `change` returns, if any.
+    async fn change_record(
+        &self,
+        name: &str,
+        change: impl FnOnce(Option<&Record>) -> Option<Record> + Send + 'static,
+    ) -> Result<(), PullError> {
         let path = self.inner.dir.join(NAMES);
         let store = self.clone();
         let name = name.to_owned();
-        let record = record.clone();
         let target = path.clone();
         let write = move || {
             // Written under the lock, so that an older map never replaces a newer one.
             let mut state = store.inner.state.lock();
-            if state.names.get(&name) == Some(&record) {
-                return Ok(());
-            }
+            let known = state.names.get(&name);
+            let Some(record) = change(known).filter(|record| known != Some(record)) else { return Ok(()) };
             // Containers may still use the image that a tag has left. Only a named one is scrubbed, repaired and collected.
             let left = state.names.get(&name).filter(|old| old.manifest != record.manifest).cloned();
             if let Some(left) = left {
@@ -580,7 +616,8 @@ impl Store {
 
     fn file(&self, name: &str, digest: &str, size: u64, already_present: bool) -> Image {
         let parts = Parts::bare(digest.to_owned(), size);
-        self.image(name, &Record { manifest: digest.to_owned(), parts, signed_by: None, shown: None }, already_present)
+        let record = Record { manifest: digest.to_owned(), parts, signed_by: None, authorized: Authorized::default() };
+        self.image(name, &record, already_present)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{Sender, Sent};
-use http::{Method, Request};
+use http::{Method, Request, Response};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Mutex;

@@ -111,6 +111,7 @@ impl Connector {
             .await
     }
 
+    #[expect(clippy::disallowed_methods, reason = "endpoints are verified by the rules of their route")]
     fn build(&self) -> Result<TlsConnector, rustls::Error> {
         let verifier = Verifier { check: self.check.clone(), roots: authorities::merged(&self.authorities) };
         let builder = ClientConfig::builder_with_provider(PROVIDER.clone()).with_safe_default_protocol_versions()?;

@@ -5,7 +5,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use dhow_image::{Defaults, Image};
+use dhow_image::{Defaults, Image, Reference};
 use parking_lot::Mutex;
 
 use crate::images::built_in::BuiltIn;
@@ -51,8 +51,11 @@ impl Toolbox {
 /// Whether the toolbox may stand in for an image: for `busybox` of the cluster's registry or of Docker Hub.
 pub(crate) fn may_stand_in_for(name: &str) -> bool {
     let name = name.split('@').next().unwrap_or_default();
-    let name = ["docker.io/library/", "docker.io/"].iter().find_map(|hub| name.strip_prefix(hub)).unwrap_or(name);
-    name.split(':').next() == Some(BUSYBOX) && !name.contains('/')
+    let Ok(name) = Reference::parse(name).map(|name| name.normalized()) else { return false };
+    match name.registry {
+        None => name.repository == BUSYBOX,
+        Some(_) => name.is_on_docker_hub() && name.repository.strip_prefix("library/") == Some(BUSYBOX),
+    }
 }
 
 /// Whether an image is the toolbox, which hears a terminal's keys as bytes.
@@ -76,6 +79,7 @@ mod tests {
             ("busybox:1.36", true),
             ("docker.io/library/busybox:latest", true),
             ("docker.io/busybox@sha256:a", true),
+            ("index.docker.io/busybox", true),
             ("registry.example/busybox", false),
             ("team/busybox", false),
             ("busybox-extras", false),

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::MountedLayer;
+use crate::authorized::Authorized;
 use crate::manifest::Defaults;
 
 /// Stands for the files of an image with mounted layers. Releases before 0.6 find no such directory and pull the image
@@ -111,7 +112,6 @@ pub(crate) struct Record {
     /// The fingerprint of the key by which it is signed, if that was looked at.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) signed_by: Option<String>,
-    /// The fingerprint of what had to be shown to get it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) shown: Option<String>,
+    #[serde(flatten)]
+    pub(crate) authorized: Authorized,
 }

@@ -4,6 +4,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests have no tenants")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
+mod clients;
 mod cluster;
 mod damage;
 mod faults;
@@ -178,6 +179,81 @@ async fn a_private_authority_and_a_password_open_the_door() {
         assert!(node.pull(&name).await.unwrap().already_present);
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_stored_image_is_for_the_same_secret_or_the_same_password() {
+    let registry = TestRegistry::start(Kind::Own, AccessRules { tls: false, ..AccessRules::CLOSED }).await.unwrap();
+    push(&registry, "x", "1", WASM).await;
+    let host = &registry.authority;
+    let name = format!("{host}/x:1");
+    let of_secret = |uid: &str, password: &str| {
+        let mut keyring = Keyring::default();
+        keyring.add_secret(Some(uid), secret(host, password));
+        keyring
+    };
+    for is_from_0_6 in [false, true] {
+        let mut node = Node::new();
+        node.told(&json!([{"prefix": host, "plainHttp": true}]));
+        node.pull_with(&name, PullPolicy::IfNotPresent, &of_secret("a", PASSWORD)).await.unwrap();
+        if is_from_0_6 {
+            let names = node.store.dir().join("names.json");
+            let mut records: Value = serde_json::from_slice(&std::fs::read(&names).unwrap()).unwrap();
+            for field in ["holders", "fingerprints"] {
+                records[&name].as_object_mut().unwrap().remove(field).unwrap();
+            }
+            dhow_files::mirrored::write(&names, records.to_string().as_bytes(), dhow_files::Access::Public).unwrap();
+        }
+        for (uid, password, is_admitted) in [
+            ("a", "renewed", !is_from_0_6),
+            ("b", "guess", false),
+            ("b", PASSWORD, true),
+            ("b", "renewed too", true),
+            ("c", "guess", false),
+        ] {
+            node.store = Store::open(node.store.dir()).unwrap();
+            let found = node.pull_with(&name, PullPolicy::Never, &of_secret(uid, password)).await;
+            assert_eq!(found.is_ok(), is_admitted, "{is_from_0_6} {uid} {password}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_nodes_own_login_keeps_its_images_and_an_unreadable_password_is_reported() {
+    let registry = TestRegistry::start(Kind::Own, AccessRules { tls: false, ..AccessRules::CLOSED }).await.unwrap();
+    push(&registry, "x", "1", WASM).await;
+    let host = &registry.authority;
+    let name = format!("{host}/x:1");
+    let mut node = Node::new();
+    let password = node.file("password", &format!("{PASSWORD}\n"));
+    node.told(&json!([{"prefix": host, "plainHttp": true, "username": USER, "passwordFile": password}]));
+    node.pull(&name).await.unwrap();
+    std::fs::remove_file(password).unwrap();
+    assert!(node.pull(&name).await.unwrap().already_present);
+    let refused = node.refusal(&format!("{host}/x:2")).await;
+    assert!(refused.contains("the node's `passwordFile` was not used: reading"), "{refused}");
+    node.told(&json!([{"prefix": host, "plainHttp": true}]));
+    assert!(matches!(node.pull(&name).await, Err(PullError::Unauthorized { .. })));
+}
+
+#[tokio::test]
+async fn a_busy_token_server_is_no_refusal() {
+    let registry = TestRegistry::start(Kind::Own, AccessRules { tokens: true, ..AccessRules::CLOSED }).await.unwrap();
+    let host = &registry.authority;
+    let mut node = Node::new();
+    let ca = node.file("ca.pem", registry::ca().cert_pem());
+    node.told(&json!([{"prefix": host, "caFile": ca}]));
+    for (status, is_refusal) in [(429, false), (500, false), (401, true), (403, true)] {
+        let answer = move || registry::answer(status, &[("retry-after", "0")], "");
+        registry.hook(move |request| (request.uri().path() == "/token").then(answer));
+        match node.pull(&format!("{host}/team/hello:1")).await.unwrap_err() {
+            PullError::Unauthorized { .. } => assert!(is_refusal, "{status}"),
+            PullError::Unreachable { detail, .. } => {
+                assert!(!is_refusal && detail.contains("token server"), "{detail}")
+            }
+            other => panic!("{other}"),
+        }
+    }
 }
 
 #[tokio::test]

@@ -20,7 +20,7 @@ pub(super) async fn read(place: &Path) -> anyhow::Result<Option<Arc<VolumeIndex>
     let read = async {
         let written = match written(place).await {
             // Credentials that may only write get this for a new name too.
-            Err(error) if error.to_string().contains(&http::StatusCode::FORBIDDEN.to_string()) => {
+            Err(error) if error.downcast_ref().is_some_and(dhow_s3::Error::is_forbidden) => {
                 output::note(format!("warning: if this replaces a backup, its volumes cannot be kept: {error}"));
                 None
             }

@@ -79,7 +79,7 @@ pub(crate) struct ControlArgs {
     #[arg(long, default_value_t = 7, value_name = "NUMBER")]
     backups_kept: usize,
     /// Also upload the automatic backups, with images, to this S3 bucket. Reads AWS_ACCESS_KEY_ID,
-    /// AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION
+    /// AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN and AWS_REGION, or the keys in AWS_SHARED_CREDENTIALS_FILE
     #[arg(long, value_name = "https://HOST/BUCKET[/PREFIX]")]
     backup_s3_url: Option<String>,
     /// Include the data of local and replicated volumes in those uploads
