@@ -5,9 +5,11 @@
 
 mod account;
 mod nodes;
+mod renewal_info;
 mod transport;
 
 pub(crate) use account::Authority;
+pub(crate) use renewal_info::follow_renewal_info;
 
 use crate::admission::Admission;
 use crate::clock::now;

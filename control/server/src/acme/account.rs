@@ -8,11 +8,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use dhow_api::Tree;
 use dhow_api::kinds::SECRET;
-use dhow_pki::Trust;
+use dhow_http::{Roots, Tls};
 use dhow_state::Key;
+use dhow_types::Chain;
 use instant_acme::{Account, AccountCredentials, NewAccount, Problem};
 use serde_json::json;
-use tokio_rustls::rustls::ClientConfig;
 use tracing::info;
 
 /// Where the account's key is.
@@ -22,7 +22,7 @@ const NAME: &str = "acme-account";
 /// The authority that is asked, and by whom.
 pub(crate) struct Authority {
     config: AcmeConfig,
-    tls: ClientConfig,
+    tls: Tls,
     /// Held while an account is made, so that there is one.
     turn: tokio::sync::Mutex<()>,
 }
@@ -34,22 +34,13 @@ pub(super) fn is_unknown_account(problem: &Problem) -> bool {
 
 impl Authority {
     pub(crate) fn open(config: AcmeConfig) -> Result<Self, ServerError> {
-        let tls = match &config.ca_file {
-            Some(path) => {
-                let text = std::fs::read(path).map_err(|source| ServerError::Io { path: path.clone(), source })?;
-                let tls = dhow_pki::foreign_client_config(Trust::Bundle(&text), None, &["http/1.1"]);
-                tls.map_err(|error| ServerError::Setting { path: path.clone(), why: error.to_string() })?
-            }
-            None => {
-                let all = dhow_http::system_roots();
-                if all.is_empty() {
-                    let words = "no system CA certificates found: specify a CA with `--acme-ca-file`";
-                    return Err(ServerError::Refused(words.to_owned()));
-                }
-                dhow_pki::foreign_client_config(Trust::Authorities(&all), None, &["http/1.1"])?
-            }
-        };
+        let tls = Tls::new(Roots::file_or_system(config.ca_file.as_ref()));
+        tls.config_blocking().map_err(|error| ServerError::Refused(format!("`--acme-ca-file`: {}", Chain(&error))))?;
         Ok(Self { config, tls, turn: tokio::sync::Mutex::default() })
+    }
+
+    pub(super) fn directory(&self) -> &str {
+        &self.config.directory
     }
 
     pub(super) fn http(&self) -> Http {

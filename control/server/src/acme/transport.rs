@@ -3,17 +3,16 @@
 use super::RESPONSE_BYTES_MAX;
 use crate::clock::now;
 use bytes::Bytes;
-use dhow_http::Transport;
+use dhow_http::{Tls, Transport};
 use dhow_types::{Chain, Time};
 use http::header::{CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Request, StatusCode};
+use http::{HeaderMap, HeaderValue, Request, Response, StatusCode};
 use http_body_util::Full;
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use parking_lot::Mutex;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
-use tokio_rustls::rustls::ClientConfig;
 
 /// How long one request may take.
 const REQUEST_MAX: Duration = Duration::from_secs(30);
@@ -21,41 +20,41 @@ const REQUEST_MAX: Duration = Duration::from_secs(30);
 /// The requests of one order.
 #[derive(Clone)]
 pub(super) struct Http {
-    tls: Arc<ClientConfig>,
+    tls: Tls,
     /// When the authority may be asked again, if it has said that.
     not_before: Arc<Mutex<Option<Time>>>,
 }
 
 impl Http {
-    pub(super) fn new(tls: ClientConfig) -> Self {
-        Self { tls: Arc::new(tls), not_before: Arc::default() }
+    pub(super) fn new(tls: Tls) -> Self {
+        Self { tls, not_before: Arc::default() }
     }
 
     pub(super) fn not_before(&self) -> Option<Time> {
         *self.not_before.lock()
+    }
+
+    /// Sends a request, and returns the response whatever its status.
+    pub(super) async fn send(&self, mut request: Request<BodyWrapper<Bytes>>) -> Result<Response<Bytes>, String> {
+        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(concat!("dhow/", env!("CARGO_PKG_VERSION"))));
+        let transport = Transport::Tls(self.tls.clone());
+        match tokio::time::timeout(REQUEST_MAX, dhow_http::fetch(request, &transport, RESPONSE_BYTES_MAX)).await {
+            Ok(answer) => answer.map_err(|error| Chain(&error).to_string()),
+            Err(_) => Err(format!("no response within {} s", REQUEST_MAX.as_secs())),
+        }
     }
 }
 
 impl HttpClient for Http {
     fn request(
         &self,
-        mut request: Request<BodyWrapper<Bytes>>,
+        request: Request<BodyWrapper<Bytes>>,
     ) -> Pin<Box<dyn Future<Output = Result<BytesResponse, Error>> + Send>> {
         let http = self.clone();
-        request.headers_mut().insert(USER_AGENT, HeaderValue::from_static(concat!("dhow/", env!("CARGO_PKG_VERSION"))));
         let url = request.uri().to_string();
         let failed = move |why: String| Error::Other(format!("requesting `{url}`: {why}").into());
         Box::pin(async move {
-            let transport = Transport::Tls(http.tls);
-            let answer = match tokio::time::timeout(
-                REQUEST_MAX,
-                dhow_http::fetch(request, &transport, RESPONSE_BYTES_MAX),
-            )
-            .await
-            {
-                Ok(answer) => answer.map_err(|error| failed(Chain(&error).to_string()))?,
-                Err(_) => return Err(failed(format!("no response within {} s", REQUEST_MAX.as_secs()))),
-            };
+            let answer = http.send(request).await.map_err(&failed)?;
             let status = answer.status();
             let headers = answer.headers();
             if matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
@@ -73,7 +72,7 @@ impl HttpClient for Http {
 }
 
 /// Reads `Retry-After`: seconds, or a date.
-fn retry_after(headers: &HeaderMap, now: Time) -> Option<Time> {
+pub(super) fn retry_after(headers: &HeaderMap, now: Time) -> Option<Time> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
     if let Ok(seconds) = text.parse::<u32>() {
         return Some(now + u64::from(seconds) * 1000);

@@ -5,19 +5,17 @@ use crate::streams::service::{self, Connection};
 use bytes::Bytes;
 use dhow_api::{Tree, meta};
 use dhow_gate::webhook::{ClientConfig, Endpoint};
-use dhow_http::Sender;
-use dhow_pki::Trust;
+use dhow_http::{Roots, Sender, Tls};
 use http::header::{ACCEPT, CONTENT_TYPE, HOST, USER_AGENT};
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::pki_types::ServerName;
 
 /// Twice the largest object, as Base64 in a patch.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
@@ -35,8 +33,8 @@ type Idle = (Instant, Sender);
 #[derive(Default)]
 pub(crate) struct Clients {
     idle: Mutex<BTreeMap<ClientConfig, Vec<Idle>>>,
-    /// The authorities that the machine trusts, for webhooks that name none.
-    system: OnceLock<Vec<CertificateDer<'static>>>,
+    /// For webhooks without a `caBundle`.
+    system: Tls,
 }
 
 impl Clients {
@@ -106,13 +104,13 @@ impl Clients {
                 Box::new(socket.map_err(|error| format!("dial tcp {host}: {error}"))?)
             }
         };
-        let trust = match client.ca_pem.as_slice() {
-            [] => Trust::Authorities(self.system.get_or_init(dhow_http::system_roots)),
-            pem => Trust::Bundle(pem),
+        let tls = match client.ca_pem.as_slice() {
+            [] => self.system.clone(),
+            pem => Tls::new(Roots::Pem(pem.to_vec())),
         };
-        let tls = dhow_pki::foreign_client_config(trust, None, &["http/1.1"]).map_err(|error| chain(&error))?;
+        let tls = tls.config().await.map_err(|error| chain(&error))?;
         let name = ServerName::try_from(host).map_err(|error| error.to_string())?;
-        let stream = TlsConnector::from(Arc::new(tls)).connect(name, stream).await.map_err(|error| chain(&error))?;
+        let stream = TlsConnector::from(tls).connect(name, stream).await.map_err(|error| chain(&error))?;
         let handshake = dhow_http::handshake(stream).await;
         let (sender, connection) = handshake.map_err(|error| chain(&error))?;
         let stop = streams.tasks.stop_token();

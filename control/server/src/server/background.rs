@@ -1,7 +1,7 @@
 //! Spawns the tasks that run beside the API.
 
 use super::wiring::TaskGroups;
-use crate::access::fairness;
+use crate::access::{fairness, issuers};
 use crate::api::feed;
 use crate::membership::{addresses, encryption, follow, forwarding, health, heartbeats, peers, renewal, rotation};
 use crate::pki::certs::Certs;
@@ -51,6 +51,7 @@ pub(super) fn spawn_links(app: &App, groups: TaskGroups<'_>) {
 
 /// Spawns the tasks of a member that has caught up, or has given up waiting.
 pub(super) fn spawn_background(app: &App, background: &Tasks) {
+    background.spawn("authentication", issuers::follow(app.access.clone()));
     background.spawn("members", follow::follow_members(app.membership.clone()));
     background.spawn(
         "foreign peers",

@@ -15,7 +15,7 @@ use crate::leader::{self, Leader, bootstrap};
 use crate::membership::ranges::Ranges;
 use crate::membership::{follow, hardening, health, kubeconfig, rotation};
 use crate::router::serve;
-use crate::{controllers, pki, store};
+use crate::{acme, controllers, pki, store};
 use dhow_tasks::Tasks;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -91,6 +91,10 @@ async fn serve(config: Config, opened: Opened, sockets: Sockets, link_tasks: &Ta
     spawn_background(&app, &background);
     if !app.membership.member.witness {
         background.spawn("lead", leader::run(leader, prepared));
+        if let Some(authority) = &authority {
+            background
+                .spawn("certificate renewals", acme::follow_renewal_info(app.admission.clone(), authority.clone()));
+        }
         background.spawn("controllers", controllers::run(Arc::new(wiring::executor_of(&app, authority)), controllers));
     }
     app.is_starting.store(false, Ordering::Release);

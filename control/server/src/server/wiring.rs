@@ -52,7 +52,7 @@ pub(super) struct TaskGroups<'a> {
 /// A control node that does not serve yet.
 pub(super) struct Parts {
     pub(super) app: Arc<App>,
-    pub(super) authority: Option<Authority>,
+    pub(super) authority: Option<Arc<Authority>>,
     pub(super) admin: Identity,
     pub(super) has_defaults: bool,
 }
@@ -88,7 +88,7 @@ pub(super) fn build(
     let audit = config.audit.as_ref().filter(|audit| audit.policy.is_some() || has_defaults);
     let audit = audit.map(|audit| Audit::open(audit, store.clone())).transpose()?.map(Arc::new);
     let issuers = Issuers::open(&config.authentication)?;
-    let authority = config.acme.clone().map(Authority::open).transpose()?;
+    let authority = config.acme.clone().map(Authority::open).transpose()?.map(Arc::new);
 
     let request = keys::request(config, &member, &services, bound)?;
     let key_id = Some(KeyId::of_private_key(&request.key_pem)?);
@@ -200,7 +200,7 @@ pub(super) fn leader_of(app: &App, outer_services: Option<dhow_net_types::OuterS
     }
 }
 
-pub(super) fn executor_of(app: &App, authority: Option<Authority>) -> Executor {
+pub(super) fn executor_of(app: &App, authority: Option<Arc<Authority>>) -> Executor {
     Executor {
         store: app.store.clone(),
         certs: app.certs.clone(),

@@ -8,6 +8,7 @@ mod aggregation;
 mod api;
 mod backups;
 mod certificates;
+mod clients;
 mod compiled;
 mod compression;
 mod contention;

@@ -20,7 +20,7 @@ pub struct Configuration {
 }
 
 /// Who is let in without a credential.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Anonymous {
     enabled: bool,
@@ -28,7 +28,7 @@ pub struct Anonymous {
     conditions: Vec<Condition>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Condition {
     path: String,
@@ -206,6 +206,14 @@ impl Jwt {
         }
     }
 
+    /// Returns whether the issuer has left the user's groups out of a token. Microsoft Entra does that for a user with
+    /// too many groups, and adds one of these markers instead.
+    pub fn omits_groups(&self, claims: &Tree) -> bool {
+        let claim = self.claim_mappings.groups.claim.as_str();
+        let is_marked = !claims["_claim_names"][claim].is_null() || (claim == "groups" && claims["hasgroups"] == true);
+        is_marked && claims[claim].is_null()
+    }
+
     /// Whom a token speaks for, the signature of which has been checked.
     pub fn user(&self, claims: &Tree, now: Time) -> Result<User, String> {
         let time = |claim: &str| claims[claim].as_f64().map(|seconds| Time::from_secs(seconds as i64));
@@ -323,6 +331,20 @@ mod tests {
             claims[claim] = value.clone();
             let found = configuration.jwt[0].user(&claims, NOW).map(drop);
             assert_eq!(found, want.map_err(str::to_owned), "{claim}: {value}");
+        }
+    }
+
+    #[test]
+    fn a_marker_for_too_many_groups_is_noticed() {
+        for (claim, claims, want) in [
+            ("groups", json!({"_claim_names": {"groups": "src1"}}), true),
+            ("groups", json!({"hasgroups": true}), true),
+            ("groups", json!({"hasgroups": true, "groups": ["dev"]}), false),
+            ("groups", json!({}), false),
+            ("roles", json!({"_claim_names": {"groups": "src1"}, "hasgroups": true}), false),
+        ] {
+            let jwt = Jwt::new(Issuer::default(), Mappings { groups: Mapping::new(claim, ""), ..Mappings::default() });
+            assert_eq!(jwt.omits_groups(&claims), want, "{claim}: {claims}");
         }
     }
 

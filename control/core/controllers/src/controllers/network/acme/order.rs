@@ -168,6 +168,31 @@ impl CertificateOrder {
     }
 }
 
+/// The period in which an authority advises to renew a certificate (RFC 9773).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RenewalWindow {
+    pub start: Time,
+    pub end: Time,
+}
+
+/// Returns the certificate chain in a Secret, if this authority has issued it and its renewal is not due yet.
+pub fn chain_before_renewal(secret: &Tree, directory: &str, now: Time) -> Option<String> {
+    Certified::read(secret).filter(|certified| certified.directory == directory && now < certified.renew)?;
+    String::from_utf8(STANDARD.decode(secret["data"]["tls.crt"].as_str()?).ok()?).ok()
+}
+
+/// Returns the Secret with its renewal moved into the window, or `None` if that needs no change. A renewal is never
+/// postponed.
+pub fn advance_renewal(secret: &Tree, window: RenewalWindow) -> Option<Tree> {
+    Certified::read(secret).filter(|certified| window.start < window.end && window.end < certified.renew)?;
+    // The hash spreads the renewals of many certificates over the window.
+    let hash = u64::from_str_radix(&certificate_hash(secret)[..16], 16).unwrap_or_default();
+    let renew = window.start + hash % window.end.ms_since(window.start);
+    let mut secret = secret.clone();
+    meta::set_annotation(&mut secret, RENEW, &renew.to_rfc3339());
+    Some(secret)
+}
+
 fn certificate_hash(secret: &Tree) -> String {
     let text = secret["data"]["tls.crt"].as_str().unwrap_or_default();
     hex::encode(&Sha256::digest(text)[..16])
@@ -303,6 +328,28 @@ mod tests {
         ] {
             assert_eq!(challenge_address(&node), expected.map(|address| address.parse().unwrap()), "{node}");
         }
+    }
+
+    #[test]
+    fn an_authority_can_advance_a_renewal_but_not_postpone_it() {
+        let order = order(1);
+        let at = |seconds: u64| order.at + seconds * 1000;
+        let issued = IssuedCertificate { chain: "chain", key: "key", life_ms: 90_000, at: order.at };
+        let secret = order.fill(None, issued).unwrap();
+        for (start, end, is_moved) in
+            [(10, 20, true), (50, 70, false), (70, 80, false), (20, 20, false), (20, 10, false)]
+        {
+            let window = RenewalWindow { start: at(start), end: at(end) };
+            let moved = advance_renewal(&secret, window);
+            assert_eq!(moved.is_some(), is_moved, "{window:?}");
+            if let Some(moved) = moved {
+                assert!((window.start..window.end).contains(&Certified::read(&moved).unwrap().renew));
+                assert_eq!(advance_renewal(&moved, window), None);
+            }
+        }
+        assert_eq!(chain_before_renewal(&secret, &order.directory, at(59)).as_deref(), Some("chain"));
+        assert_eq!(chain_before_renewal(&secret, &order.directory, at(60)), None);
+        assert_eq!(chain_before_renewal(&secret, "https://other.test/directory", at(0)), None);
     }
 
     #[test]
