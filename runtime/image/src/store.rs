@@ -2,6 +2,7 @@
 
 mod checksums;
 mod commands;
+mod compat;
 mod damage;
 mod inventory;
 mod mounted;
@@ -15,7 +16,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Instant, SystemTime};
 
 use dhow_files::if_found;
 use dhow_files::{Access, mirrored};
@@ -49,10 +50,6 @@ const CHECKSUMS: &str = "checksums";
 const SCRATCH: &str = "unpacking";
 /// Layers of images that have not come whole yet, so that the next attempt has them.
 const LAYERS: &str = "layers";
-/// How long a container waits for an image that is already here to be read again.
-const REREAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the old record is used after that has failed, before the next container tries again.
-const REREAD_INTERVAL: Duration = Duration::from_secs(300);
 const FILE_SCHEME: &str = "file://";
 
 /// A program that is on the node, or several that are one application.
@@ -236,29 +233,6 @@ impl Store {
         drop(held);
         self.inner.fetching.lock().retain(|_, turn| Arc::strong_count(turn) > 1);
         done
-    }
-
-    /// The digest of an image whose record predates grants, unless its registry has been tried recently.
-    fn to_reread(&self, name: &str) -> Option<String> {
-        let state = self.inner.state.lock();
-        let is_due = state.reread.get(name).is_none_or(|tried| tried.elapsed() >= REREAD_INTERVAL);
-        let record = state.names.get(name).filter(|record| !record.parts.grants_read && is_due);
-        record.map(|record| record.manifest.clone())
-    }
-
-    /// Reads such an image again by its digest, because it may be a Spin application. If that fails, the old record
-    /// stays in use unless it [lacks grants](Parts::lacks_grants).
-    async fn reread(&self, reference: &Reference, name: &str, sources: Sources<'_>) {
-        let Some(digest) = self.to_reread(name) else { return };
-        let pinned = Reference { digest: Some(digest), ..reference.clone() };
-        let fetched = tokio::time::timeout(REREAD_TIMEOUT, pull::fetch(self, sources, &pinned, name.to_owned())).await;
-        let error = match fetched {
-            Ok(Ok(_)) => return,
-            Ok(Err(error)) => pull::chain(&error),
-            Err(_) => "it timed out".to_owned(),
-        };
-        tracing::warn!(name, error, "checking an image from an earlier release for Spin grants failed");
-        self.inner.state.lock().reread.insert(name.to_owned(), Instant::now());
     }
 
     /// What a pull by this policy would come to.

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use dhow_files::if_found;
 
-use super::{Image, Record, Store, blocking, io_at};
+use super::{Image, Store, blocking, io_at};
 use crate::pull::PullError;
 
 /// Programs of one image that are found by name. Later ones in the order of names remain plain files.
@@ -27,22 +27,7 @@ impl Store {
         blocking(move || store.link_commands(&dir)).await.map_err(io_at(&root))
     }
 
-    /// Completes the records of releases before 0.6. Blocks.
-    pub(super) fn add_missing_commands(&self, names: &mut BTreeMap<String, Record>) {
-        for (name, Record { parts, .. }) in names {
-            if parts.commands.is_empty()
-                && parts.defaults.spin.is_none()
-                && let Some(files) = &parts.files
-            {
-                match self.link_commands(&self.files(files)) {
-                    Ok(commands) => parts.commands = commands,
-                    Err(error) => tracing::warn!(name, %error, "storing the programs in an image's /bin failed"),
-                }
-            }
-        }
-    }
-
-    fn link_commands(&self, root: &Path) -> io::Result<BTreeMap<String, String>> {
+    pub(super) fn link_commands(&self, root: &Path) -> io::Result<BTreeMap<String, String>> {
         let link = |(name, file): (String, PathBuf)| {
             let digest = format!("sha256:{}", dhow_files::sha256(&file)?);
             let path = self.path(&digest);
