@@ -65,7 +65,7 @@ impl Spelling {
         for (slashes, name) in segments {
             spelling.push(slashes, 1);
             let bytes: Vec<u8> = name.iter().map(|unit| unit.0).collect();
-            let mut at: _ = 0;
+            let mut at = 0;
             for chunk in bytes.utf8_chunks() {
                 let valid = chunk.valid().len();
                 let invalid = chunk.invalid().len();

@@ -111,7 +111,7 @@ fn add_to_linker(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
 /// Runs `change` on the instance's open spans, and makes the innermost one the parent of its outgoing requests.
 fn with_open_spans<T>(guest: &mut Guest, change: impl FnOnce(&mut Vec<Context>) -> T) -> T {
     let state = guest.state.get_or_init(Mutex::<OpenSpans>::default);
-    let OpenSpans(open): _ = &mut *state.lock();
+    let OpenSpans(open) = &mut *state.lock();
     let outgoing: &mut Outgoing = &mut guest.outgoing;
     // The parent differs from the one set below if the instance has moved on to another request.
     let current = outgoing.parent_span();

@@ -153,7 +153,7 @@ impl Catalog {
             }
         }
         let mut due: Vec<&Key> = claims.into_iter().collect();
-        let mut lines: _ = Vec::new();
+        let mut lines = Vec::new();
         while let Some(key) = due.pop() {
             if !is_foreign(&key) || !found.objects.insert(key.clone()) {
                 continue;

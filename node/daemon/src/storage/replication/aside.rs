@@ -75,7 +75,7 @@ pub(super) async fn publish(storage: &Arc<Storage>) {
         let mut is_settled = true;
         if let Some((before, now)) = before.zip(scan(storage).await) {
             let copies: Vec<_> = now.intersection(&before).take(LISTED_MAX).cloned().collect();
-            let layout: _ = storage.layout.clone();
+            let layout = storage.layout.clone();
             let mut known = std::mem::take(&mut measured);
             let measure = move || {
                 copies

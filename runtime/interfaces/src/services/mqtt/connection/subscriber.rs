@@ -290,7 +290,7 @@ mod tests {
     fn subscriber() -> (Subscriber, DuplexStream) {
         let (client, broker) = tokio::io::duplex(1 << 20);
         let wire: Wire = BufReader::new(Box::new(client));
-        let keep_alive: _ = Duration::from_secs(20);
+        let keep_alive = Duration::from_secs(20);
         (Subscriber::new(Connection::new(wire, direct_route(), keep_alive)), broker)
     }
 
