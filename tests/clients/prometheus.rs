@@ -2,7 +2,7 @@
 
 use crate::harness::{eventually, has_programs, launcher, own_address, text, tool};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use dhow_testing::{ChildExt as _, CommandExt as _, Lines, Node, ON_FULL_DISKS, Process, skip};
+use dhow_testing::{ChildExt as _, CommandExt as _, Lines, Missing, Node, ON_FULL_DISKS, Process, skip};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
@@ -204,17 +204,7 @@ fn has_prometheus() -> bool {
 /// Also reports the test as skipped if Prometheus was built without Kubernetes service discovery, as Debian 12's is.
 #[track_caller]
 fn has_prometheus_with_discovery() -> bool {
-    if !has_prometheus() {
-        return false;
-    }
-    let dir = tempfile::tempdir().unwrap();
-    let job = "{job_name: a, kubernetes_sd_configs: [{role: node}]}";
-    let config = write(dir.path(), "probe.yaml", &format!("scrape_configs: [{job}]"));
-    let checked = Command::new(tool("promtool")).args(["check", "config", &config]).output_in_time().unwrap();
-    if !checked.status.success() {
-        skip("this Prometheus lacks Kubernetes service discovery: run `.ci/install prometheus promtool`");
-    }
-    checked.status.success()
+    has_prometheus() && dhow_testing::require_prometheus_discovery().map_err(Missing::skip).is_ok()
 }
 
 #[track_caller]

@@ -37,4 +37,4 @@ pub use servers::{Server, ServerKind, ServerOptions};
 pub use shared_code::SharedCode;
 pub use skip::{Capability, Missing, SKIP_LOG, require_programs, skip, skip_unsupported};
 pub use systemd::{Systemd, SystemdFiles};
-pub use tools::{find_faketime, tool, tools};
+pub use tools::{find_faketime, require_prometheus_discovery, tool, tools};

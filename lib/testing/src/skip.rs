@@ -41,6 +41,11 @@ pub enum Capability {
 #[derive(Debug)]
 pub enum Missing {
     Tool(String),
+    /// A tool is installed, but this build or version cannot do what the test needs.
+    Feature {
+        tool: &'static str,
+        feature: &'static str,
+    },
     Capability(Capability),
 }
 
@@ -49,7 +54,7 @@ impl Missing {
     #[track_caller]
     pub fn skip(self) {
         match self {
-            Missing::Tool(_) => skip(self),
+            Missing::Tool(_) | Missing::Feature { .. } => skip(self),
             Missing::Capability(capability) => skip_unsupported(capability),
         }
     }
@@ -59,6 +64,9 @@ impl Display for Missing {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Missing::Tool(name) => return write!(f, "`{name}` is not installed"),
+            Missing::Feature { tool, feature } => {
+                return write!(f, "the installed `{tool}` lacks {feature}: run `.ci/install`");
+            }
             Missing::Capability(Capability::Root) => "it must run as root",
             Missing::Capability(Capability::Namespaces) => "this machine does not allow creating namespaces",
             Missing::Capability(Capability::Ipv6) => "this machine has no IPv6",

@@ -1,8 +1,9 @@
 //! Finds the tools that `.ci/install` installs.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-use crate::Missing;
+use crate::{CommandExt as _, Missing};
 
 /// Returns the directory of the tools.
 pub fn tools() -> PathBuf {
@@ -22,4 +23,15 @@ pub fn find_faketime() -> Result<PathBuf, Missing> {
     let dirs = [&multiarch, "/usr/lib64", "/usr/lib", "/usr/local/lib"];
     let mut files = dirs.into_iter().map(|dir| Path::new(dir).join("faketime/libfaketimeMT.so.1"));
     files.find(|file| file.is_file()).ok_or_else(|| Missing::Tool("libfaketime".to_owned()))
+}
+
+/// Fails if `promtool` shows that Prometheus was built without Kubernetes service discovery, as Debian 12's is.
+pub fn require_prometheus_discovery() -> Result<(), Missing> {
+    let config = concat!(env!("CARGO_MANIFEST_DIR"), "/src/prometheus_probe.yaml");
+    match Command::new(tool("promtool")).args(["check", "config", config]).output_in_time() {
+        Ok(output) if !output.status.success() => {
+            Err(Missing::Feature { tool: "prometheus", feature: "Kubernetes service discovery" })
+        }
+        _ => Ok(()),
+    }
 }

@@ -108,6 +108,7 @@ pub fn chaos(options: &ChaosOptions, say: impl Fn(&str) + Sync) -> anyhow::Resul
 pub fn check_requirements() -> Result<(), Missing> {
     Namespace::check_support()?;
     require_programs(&["base64", "cargo", "curl", "go", "mosquitto_pub", &api::helm(), &tool("prometheus")])?;
+    dhow_testing::require_prometheus_discovery()?;
     require_programs(&signed_release::PROGRAMS)?;
     [ServerKind::HaProxy, ServerKind::Postgres, ServerKind::Mosquitto]
         .iter()
