@@ -21,12 +21,34 @@ const CARGO_THREADS: &str = "RUST_TEST_THREADS";
 /// Many tests mostly wait, so with one for each core, a small machine would be half idle.
 const CARGO_THREADS_MIN: usize = 4;
 
-/// The test programs that `--quick` builds. The profile `quick` in `.config/nextest.toml` selects among their tests.
-const QUICK_TARGETS: [&str; 4] = ["--lib", "--test=cel", "--test=cluster", "--test=kinds"];
+/// The packages that `--quick` tests. They do no I/O, and need no Wasmtime.
+pub const DECIDING_CRATES: [&str; 21] = [
+    "dhow-agent",
+    "dhow-api",
+    "dhow-cel",
+    "dhow-cli-core",
+    "dhow-consensus",
+    "dhow-controllers",
+    "dhow-diagnosis-core",
+    "dhow-fleet",
+    "dhow-gate",
+    "dhow-health",
+    "dhow-languages",
+    "dhow-logs",
+    "dhow-mesh",
+    "dhow-net-types",
+    "dhow-replication",
+    "dhow-routes",
+    "dhow-runtime-contract",
+    "dhow-spin",
+    "dhow-state",
+    "dhow-types",
+    "dhow-yaml",
+];
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Runs only the libraries' unit tests and the deciding crates' tables, which start no process.
+    /// Builds and tests only the deciding crates, which need no Wasmtime and start no cluster.
     #[arg(long)]
     quick: bool,
     /// Arguments for `cargo nextest run` or `cargo test`, such as `-p dhow-gate` or `--test e2e volumes::`.
@@ -78,8 +100,7 @@ pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
 
 /// Returns whether the tests passed. Prints the processor time of each program, and the slowest tests.
 fn run_nextest(nextest: &mut Command, options: &Options, say: impl Fn(&str)) -> anyhow::Result<bool> {
-    let profile = if options.quick { "quick" } else { "default" };
-    let reports = cargo::root()?.join("target/nextest").join(profile);
+    let reports = cargo::root()?.join("target/nextest/default");
     let (junit, times) = (reports.join("junit.xml"), reports.join("processor-time.tsv"));
     fs::create_dir_all(&reports).context("creating the directory of the reports")?;
     fs::write(&times, "").context("emptying the times of the previous run")?;
@@ -87,7 +108,7 @@ fn run_nextest(nextest: &mut Command, options: &Options, say: impl Fn(&str)) -> 
         fs::remove_file(&junit).context("removing the report of the previous run")?;
     }
     nextest
-        .args(["nextest", "run", "--locked", "--profile", profile, "--config", &timed::cargo_config(&times)?])
+        .args(["nextest", "run", "--locked", "--profile", "default", "--config", &timed::cargo_config(&times)?])
         .args(selection(options));
     if std::env::var_os(THREADS).is_none() {
         nextest.env(THREADS, (THREADS_PER_CORE * std::thread::available_parallelism()?.get()).to_string());
@@ -108,15 +129,12 @@ fn read(path: &Path) -> anyhow::Result<String> {
 fn selection(options: &Options) -> Vec<&str> {
     let names_packages =
         options.args.iter().any(|arg| ["-p", "--package", "--workspace"].iter().any(|flag| arg.starts_with(flag)));
-    let mut args = Vec::new();
-    if !names_packages {
-        args.push("--workspace");
-        if options.quick {
-            args.extend(QUICK_TARGETS);
-        }
-    } else if options.quick {
-        args.push("--lib");
-    }
+    let mut args = match (options.quick, names_packages) {
+        (false, false) => vec!["--workspace"],
+        (false, true) => Vec::new(),
+        (true, false) => DECIDING_CRATES.iter().flat_map(|name| ["-p", name]).collect(),
+        (true, true) => vec!["--lib"],
+    };
     args.extend(options.args.iter().map(String::as_str));
     args
 }
@@ -133,7 +151,7 @@ mod tests {
             (false, "--package=dhow-gate", "--package=dhow-gate"),
             (false, "--workspace", "--workspace"),
             (true, "-p dhow-gate", "--lib -p dhow-gate"),
-            (true, "cron", "--workspace --lib --test=cel --test=cluster --test=kinds cron"),
+            (true, "cron", &format!("-p {} cron", DECIDING_CRATES.join(" -p "))),
         ] {
             let options = Options { quick, args: args.split_whitespace().map(str::to_owned).collect() };
             assert_eq!(selection(&options).join(" "), expected);
