@@ -182,7 +182,10 @@ impl Registries {
         let malformed = |why: String| ConfigError::Malformed { path: path.to_owned(), why };
         let bytes = read(path)?;
         let text = dhow_types::decode_text(&bytes).map_err(|error| malformed(error.to_string()))?;
-        let document: Document = dhow_yaml::from_str(&text).map_err(|error| malformed(error.to_string()))?;
+        let document: Document = match text.trim() {
+            "" => Document::default(),
+            _ => serde_yaml::from_str(&text).map_err(|error| malformed(error.to_string()))?,
+        };
         Self::build(document, path.parent().unwrap_or(Path::new(".")))
     }
 

@@ -191,7 +191,7 @@ impl Args {
             return Ok(vec![Entry { device, name, site, node_labels, replace, restore }]);
         };
         let text = dhow_files::read_user_text(&file).with_context(|| format!("reading `{}`", file.display()))?;
-        let mut entries: Vec<Entry> = dhow_yaml::from_str(&text).with_context(|| {
+        let mut entries: Vec<Entry> = serde_yaml::from_str(&text).with_context(|| {
             format!("`{}` is not a list such as `- {{device: sn17, name: till-1}}`", file.display())
         })?;
         ensure!(!entries.is_empty(), "`{}` lists no device", file.display());

@@ -318,7 +318,7 @@ mod tests {
             ("{device: sn7}", "pass --replace alive"),
             ("{device: sn7.ff, replace: alive}", "sn7.ff again as alive"),
         ] {
-            let found = match cluster.plan(&dhow_yaml::from_str(entry).unwrap()) {
+            let found = match cluster.plan(&serde_yaml::from_str(entry).unwrap()) {
                 Ok(Step::Approve(_, assignment)) => json!(assignment).to_string(),
                 Ok(Step::Readmit(approval)) => format!("{} again as {}", approval.device, approval.assignment.name),
                 Ok(Step::InAdvance(approval)) => format!("in advance {}", json!(approval.assignment)),
