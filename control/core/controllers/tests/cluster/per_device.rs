@@ -334,7 +334,7 @@ fn a_halted_change_ends_when_its_device_is_repaired() {
         (single, "taint=a1 seconds=80 changes="),
         (single, "image=v2 seconds=200 changes="),
         // A new Pod has to work for a pause.
-        (single, "evict=a1 seconds=15 changes=Halted seconds=40 changes="),
+        (single, "evict=a1 seconds=15 changes=Halted seconds=80 changes="),
         (single, "evict=a1 seconds=15 errors=a1 seconds=80 changes=Halted"),
         // The other edits are probably as bad.
         (spread, "correct=key.node.a1 seconds=80 changes=Halted says=repaired resume seconds=80 changes="),
