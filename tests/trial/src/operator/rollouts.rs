@@ -154,7 +154,7 @@ impl Trial<'_> {
         Ok(rollback)
     }
 
-    fn rollout_status(&self, workload: &str) -> anyhow::Result<()> {
+    pub(super) fn rollout_status(&self, workload: &str) -> anyhow::Result<()> {
         self.testbed.api.run(&format!("dhow rollout status {workload} --timeout 20s")).map(drop)
     }
 

@@ -1,12 +1,14 @@
 //! Edits of single tills' settings, and a restore of the control nodes, while the checkout is being released.
 
 use anyhow::ensure;
-use std::collections::BTreeMap;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::rollouts::ROLLOUT;
 use super::{Operator, PATIENCE};
+use crate::api::list;
 use crate::event::{Action, App, Event, Release};
 use crate::expectation::Client;
 use crate::host::Host;
@@ -47,6 +49,8 @@ impl Trial<'_> {
 
     /// Follows "Decide what the devices run", after a restore from before an edit and a release that is under way.
     pub(super) fn release_with_restore(&self, operator: &mut Operator, event: &Event) -> anyhow::Result<()> {
+        // A restore pauses the rollout if the backup has an unfinished change, such as the last edit of another event.
+        self.insist_for(ROLLOUT, || self.rollout_status(CHECKOUT))?;
         let backup = self.insist_on_backup(operator)?;
         let before = self.insist(|| self.states())?;
         let first = self.devices().next().expect("a trial with a checkout has a shop");
@@ -71,7 +75,10 @@ impl Trial<'_> {
             let detail = format!("the tills ran {kept:?} before the restore, and run {found:?} without a decision");
             self.judge.lock().report(Rule::Contained, "restore", detail);
         }
-        if let Err(error) = self.insist(|| self.check_differences(true)) {
+        // A decision applies only to the devices that have reported before it.
+        let changed = kept.iter().filter(|(device, state)| before.get(device) != Some(state));
+        let changed: BTreeSet<String> = changed.map(|(device, _)| device.to_string()).collect();
+        if let Err(error) = self.insist(|| self.check_differences(&changed)) {
             self.judge.lock().report(Rule::Honest, "restore", format!("{error:#}"));
         }
 
@@ -88,7 +95,7 @@ impl Trial<'_> {
             self.await_rollout(operator, &event.action, "stalled")?;
             self.await_labels(&before.into_iter().map(|(device, (_, label))| (device, label)).collect())?;
         }
-        self.insist_for(PATIENCE, || self.check_differences(false))
+        self.insist_for(PATIENCE, || self.check_differences(&BTreeSet::new()))
     }
 
     fn edit_label(&self, device: Host, label: &str) -> anyhow::Result<String> {
@@ -123,13 +130,13 @@ impl Trial<'_> {
         self.testbed.call_device(device, &format!("{}/{path}", App::Checkout.host_port()), "")
     }
 
-    fn check_differences(&self, are_expected: bool) -> anyhow::Result<()> {
-        let status = match self.testbed.api.run("dhow status -o json") {
-            Ok(printed) => printed.output,
-            Err(error) => format!("{error:#}"),
-        };
-        let are_listed = status.contains("KeptSinceRestore");
-        ensure!(are_listed == are_expected, "`dhow status` lists kept Pods: {are_listed}");
+    /// Checks that `dhow status` lists exactly these devices as keeping their Pods.
+    fn check_differences(&self, expected: &BTreeSet<String>) -> anyhow::Result<()> {
+        let status: Value = serde_json::from_str(&self.testbed.api.run("dhow status -o json")?.output)?;
+        let problems = list(&status["problems"]).filter(|problem| problem["code"] == "KeptSinceRestore");
+        let nodes = problems.flat_map(|problem| list(&problem["affects"])).filter(|it| it["kind"] == "Node");
+        let listed: BTreeSet<String> = nodes.filter_map(|node| node["name"].as_str()).map(str::to_owned).collect();
+        ensure!(listed == *expected, "`dhow status` lists kept Pods on {listed:?} instead of {expected:?}");
         Ok(())
     }
 }
