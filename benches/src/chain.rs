@@ -11,13 +11,13 @@ use anyhow::{Context as _, ensure};
 use dhow_api::{Tree, meta, site};
 use dhow_client::{Client, Config, PatchType};
 use dhow_fleet::waves::{Phase, Status};
-use dhow_testing::Node;
+use dhow_testing::{Dhow, Node};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
@@ -36,27 +36,47 @@ const TIMEOUT: Duration = Duration::from_secs(1_800);
 const POLL: Duration = Duration::from_secs(2);
 const SET: &str = "/apis/apps/v1/namespaces/default/daemonsets/till";
 
-/// `only` names the cases to run: `free`, `held`, `release` or `edits`. All run if it is empty.
-pub(crate) async fn measure(devices: usize, only: &[String]) -> anyhow::Result<()> {
+/// `only` names the cases to run: `free`, `held`, `release` or `edits`. All run if it is empty. `agent_binary` is a
+/// small agent for the devices.
+pub(crate) async fn measure(devices: usize, agent_binary: Option<&Path>, only: &[String]) -> anyhow::Result<()> {
     rlimit::increase_nofile_limit(u64::MAX).context("raising the open-file limit")?;
     let wants = |case: &str| only.is_empty() || only.iter().any(|it| it == case);
-    if wants("free") || wants("release") || wants("edits") {
-        let mut chain = Chain::start(devices, None).await?;
+    let setup = Setup { devices, agent_binary, broken_every: Some(BROKEN_EVERY), heartbeat: None };
+    if wants("free") || wants("release") {
+        let mut chain = Chain::start(setup, None).await?;
         chain.join_and_return().await?;
-        if wants("edits") {
-            chain.compare_edits().await?;
-        }
         if wants("release") {
             chain.release().await?;
         }
     }
+    if wants("edits") {
+        // Each step of a release waits for a heartbeat, and a minute for a broken device. That would hide the edits' cost.
+        let mut chain = Chain::start(Setup { broken_every: None, heartbeat: Some("10s"), ..setup }, None).await?;
+        chain.join().await?;
+        chain.compare_edits().await?;
+    }
     if wants("held") {
         match Group::create("cpu", ("cpu.cfs_quota_us", QUOTA_US)) {
-            Ok(group) => Chain::start(devices, Some(&group)).await?.join_and_return().await?,
+            Ok(group) => Chain::start(setup, Some(&group)).await?.join_and_return().await?,
             Err(error) => println!("SKIPPED: a control node with a fifth of a core: {error:#}"),
         }
     }
     Ok(())
+}
+
+#[derive(Clone, Copy)]
+struct Setup<'a> {
+    devices: usize,
+    agent_binary: Option<&'a Path>,
+    broken_every: Option<usize>,
+    /// The heartbeat interval of the Sites, unless that is the default.
+    heartbeat: Option<&'a str>,
+}
+
+impl Setup<'_> {
+    fn is_broken(&self, device: usize) -> bool {
+        self.broken_every.is_some_and(|every| device % every == 1)
+    }
 }
 
 struct Chain<'a> {
@@ -65,13 +85,13 @@ struct Chain<'a> {
     group: Option<&'a Group>,
     client: Client,
     token: String,
-    devices: usize,
+    setup: Setup<'a>,
     dir: tempfile::TempDir,
 }
 
 impl<'a> Chain<'a> {
     /// Starts a control node that has the Sites, a ConfigMap for each device, and a DaemonSet with a claim for each.
-    async fn start(devices: usize, group: Option<&'a Group>) -> anyhow::Result<Self> {
+    async fn start(setup: Setup<'a>, group: Option<&'a Group>) -> anyhow::Result<Self> {
         let dir = tempfile::tempdir_in(bench_dir()?)?;
         let control = start_node(&mut dhow()?.server(dir.path().join("control"), "127.0.0.1:0"))?;
         let kubeconfig = dir.path().join("control/dhow.kubeconfig");
@@ -79,25 +99,24 @@ impl<'a> Chain<'a> {
         for tag in ["till:1", "till:2", "till:3", "till:4"] {
             run_client(&kubeconfig, &["push", "samples/hello-http/hello-http.wasm", tag])?;
         }
-        for shop in 0..devices.div_ceil(SHOP_TILLS) {
+        for shop in 0..setup.devices.div_ceil(SHOP_TILLS) {
             let metadata = json!({"name": format!("shop-{shop:03}")});
-            post(
-                &client,
-                site::PATH,
-                &json!({"apiVersion": "dhow.dev/v1alpha1", "kind": "Site", "metadata": metadata}),
-            )
-            .await?;
+            let mut shop = json!({"apiVersion": "dhow.dev/v1alpha1", "kind": "Site", "metadata": metadata});
+            if let Some(interval) = setup.heartbeat {
+                meta::set(&mut shop, "spec.heartbeatInterval", interval);
+            }
+            post(&client, site::PATH, &shop).await?;
         }
-        for device in 0..devices {
+        for device in 0..setup.devices {
             // A till without its key never starts.
-            let data = json!({if is_broken(device) { "TYPO" } else { "TILL" }: device.to_string()});
+            let data = json!({if setup.is_broken(device) { "TYPO" } else { "TILL" }: device.to_string()});
             let metadata = json!({"name": format!("till.node.till-{device:03}")});
             let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data});
             post(&client, "/api/v1/namespaces/default/configmaps", &map).await?;
         }
         post(&client, SET.trim_end_matches("/till"), &daemon_set()).await?;
         let token = run_client(&kubeconfig, &["token", "create", "--pending"])?;
-        Ok(Self { agents: BTreeMap::new(), control, group, client, token, devices, dir })
+        Ok(Self { agents: BTreeMap::new(), control, group, client, token, setup, dir })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -105,27 +124,31 @@ impl<'a> Chain<'a> {
     }
 
     fn switch_on(&mut self, devices: Range<usize>) -> anyhow::Result<()> {
+        // The small agent has no flag `--compile`.
+        let (binary, flags): (Dhow<'_>, &[&str]) = match self.setup.agent_binary {
+            Some(path) => (Dhow::new(path), &[]),
+            None => (dhow()?, &["--compile", "control-node"]),
+        };
         for device in devices {
             let address = Ipv4Addr::from(u32::from(Ipv4Addr::new(127, 77, 0, 1)) + u32::try_from(device)?);
             let agent =
-                dhow()?.agent(self.path(&device.to_string()), self.control.ready()).env("DHOW_TOKEN", &self.token);
+                binary.agent(self.path(&device.to_string()), self.control.ready()).env("DHOW_TOKEN", &self.token);
             let agent = agent.flag("--name", format!("sn{device}")).flag("--node-ip", address.to_string());
-            self.agents.insert(
-                device,
-                agent.flag("--compile", "control-node").stdout(Stdio::null()).stderr(Stdio::null()).spawn()?,
-            );
+            self.agents.insert(device, agent.args(flags).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?);
         }
         Ok(())
     }
 
-    async fn join_and_return(&mut self) -> anyhow::Result<()> {
-        let title =
-            format!("{} devices{}", self.devices, if self.group.is_some() { ", a fifth of a core" } else { "" });
+    fn title(&self) -> String {
+        format!("{} devices{}", self.setup.devices, if self.group.is_some() { ", a fifth of a core" } else { "" })
+    }
+
+    async fn join(&mut self) -> anyhow::Result<()> {
         self.group.map(|group| group.add(self.control.id())).transpose()?;
         let (began, used) = (Instant::now(), cpu(self.control.id())?);
-        self.switch_on(0..self.devices)?;
+        self.switch_on(0..self.setup.devices)?;
         let mut list = String::new();
-        for device in 0..self.devices {
+        for device in 0..self.setup.devices {
             writeln!(list, "- {{device: sn{device}, name: till-{device:03}, site: shop-{:03}}}", device / SHOP_TILLS)?;
         }
         let (file, kubeconfig) = (self.path("devices.yaml"), self.path("control/dhow.kubeconfig"));
@@ -137,8 +160,11 @@ impl<'a> Chain<'a> {
         }
         let healthy = self.healthy() as i64;
         self.until("the tills", async || Ok(self.client.get(SET).await?["status"]["numberReady"] == healthy)).await?;
-        self.report(&format!("{title}: from power to serving"), began, used)?;
+        self.report(&format!("{}: from power to serving", self.title()), began, used)
+    }
 
+    async fn join_and_return(&mut self) -> anyhow::Result<()> {
+        self.join().await?;
         let address = self.control.ready().trim_start_matches("https://").to_owned();
         let before = self.connected().await?;
         self.control.terminate()?;
@@ -147,11 +173,11 @@ impl<'a> Chain<'a> {
         self.group.map(|group| group.add(self.control.id())).transpose()?;
         let is_back = async || Ok(self.connected().await?.iter().zip(before).all(|(now, before)| *now >= before));
         self.until("the links and feeds", is_back).await?;
-        self.report(&format!("{title}: all back after a restart"), began, Duration::ZERO)
+        self.report(&format!("{}: all back after a restart", self.title()), began, Duration::ZERO)
     }
 
     fn healthy(&self) -> usize {
-        (0..self.devices).filter(|device| !is_broken(*device)).count()
+        (0..self.setup.devices).filter(|device| !self.setup.is_broken(*device)).count()
     }
 
     /// Returns the links of devices, their watches and feeds, and the ready tills.
@@ -166,11 +192,11 @@ impl<'a> Chain<'a> {
     async fn release(&mut self) -> anyhow::Result<()> {
         let (began, used) = (Instant::now(), cpu(self.control.id())?);
         let generation = self.set_image("till:2").await?;
-        let third = self.devices.div_ceil(3).next_multiple_of(SHOP_TILLS);
+        let third = self.setup.devices.div_ceil(3).next_multiple_of(SHOP_TILLS);
         for turn in 0.. {
             // The first wave is in the first third.
             let start = (turn + 1) % 3 * third;
-            let closed = start..self.devices.min(start + third);
+            let closed = start..self.setup.devices.min(start + third);
             let mut agents: Vec<Node> = closed.clone().filter_map(|device| self.agents.remove(&device)).collect();
             agents.iter_mut().try_for_each(|agent| agent.signal(libc::SIGTERM))?;
             let morning = Instant::now() + NIGHT;
@@ -193,16 +219,15 @@ impl<'a> Chain<'a> {
     /// Times a release without edits, and one during which the settings of one device change every ten seconds.
     async fn compare_edits(&self) -> anyhow::Result<()> {
         let mut seconds = Vec::new();
-        let mut edit_count = 0;
-        // The step is a prime, so the edits reach devices before, in and after their wave.
-        let mut devices = (1..).map(|turn| turn * 211 % self.devices).filter(|device| !is_broken(*device));
+        let mut edit_count = 0_u32;
         for (image, has_edits) in [("till:3", false), ("till:4", true)] {
             let began = Instant::now();
             let generation = self.set_image(image).await?;
             while self.finished(generation, began).await?.is_none() {
                 if has_edits && began.elapsed() >= EDIT_INTERVAL * edit_count {
                     edit_count += 1;
-                    let device = devices.next().context("no device is healthy")?;
+                    // The step is a prime, so the edits reach devices before, in and after their wave.
+                    let device = edit_count as usize * 211 % self.setup.devices;
                     let path = format!("/api/v1/namespaces/default/configmaps/till.node.till-{device:03}");
                     self.client
                         .patch(&path, PatchType::Merge, &json!({"data": {"PRICE": edit_count.to_string()}}))
@@ -253,10 +278,6 @@ impl<'a> Chain<'a> {
         figure(title, format!("{seconds:.0} s; the control node used {used:.1} s and has {memory:.0} MB"));
         Ok(())
     }
-}
-
-fn is_broken(device: usize) -> bool {
-    device % BROKEN_EVERY == 1
 }
 
 fn daemon_set() -> Tree {

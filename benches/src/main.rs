@@ -75,7 +75,7 @@ struct Args {
     /// For `api`: divides the object counts by this, for a quick trial
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     divisor: u32,
-    /// For `sockets`: another binary to compare with
+    /// For `sockets`: another binary to compare with. For `chain`: a small agent for the devices
     #[arg(long, value_name = "FILE")]
     agent_binary: Option<PathBuf>,
 }
@@ -154,7 +154,7 @@ async fn main() -> anyhow::Result<()> {
         What::Recovery => recovery::measure().await,
         What::Volumes => volumes::measure(seconds).await,
         What::Dormant => runtime::dormant(args.pods, args.programs, rounds(5)).await,
-        What::Chain => chain::measure(args.devices, &args.only).await,
+        What::Chain => chain::measure(args.devices, args.agent_binary.as_deref(), &args.only).await,
         What::Traffic => {
             let members = args.members.unwrap_or(3);
             traffic::measure(traffic::Size { agents: args.agents.into(), members, idle_s: args.idle_seconds }).await
