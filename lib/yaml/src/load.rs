@@ -9,8 +9,8 @@ use std::rc::Rc;
 
 /// Maximum nesting of lists and maps, as in JSON. Each token costs the parser time in proportion to the depth.
 const DEPTH_MAX: usize = 128;
-/// Maximum number of keys and values in a document. The largest stored object has less than half as many.
-const VALUES_MAX: usize = 500_000;
+/// Maximum number of keys and values in a document with one object. The largest stored one has less than half as many.
+pub(crate) const VALUES_MAX: usize = 500_000;
 /// Maximum size that aliases add to a document, which is that of the largest stored object.
 const ALIASED_BYTES_MAX: usize = 3 << 19;
 /// Maximum number of repeated keys that a document records. It is more than any message names.
@@ -74,6 +74,7 @@ impl Document {
 pub(crate) struct Loader<'a> {
     parser: Parser<'a>,
     dialect: Dialect,
+    values_max: usize,
     documents: usize,
     state: State,
 }
@@ -119,8 +120,8 @@ impl Size {
 }
 
 impl<'a> Loader<'a> {
-    pub(crate) fn new(text: &'a str, dialect: Dialect) -> Self {
-        Self { parser: Parser::new(text), dialect, documents: 0, state: State::default() }
+    pub(crate) fn new(text: &'a str, dialect: Dialect, values_max: usize) -> Self {
+        Self { parser: Parser::new(text), dialect, values_max, documents: 0, state: State::default() }
     }
 
     pub(crate) fn next_document(&mut self) -> Result<Option<Document>, YamlError> {
@@ -263,8 +264,9 @@ impl<'a> Loader<'a> {
 
     fn count_values(&mut self, more: usize, at: Position) -> Result<(), YamlError> {
         self.state.values += more;
-        if self.state.values > VALUES_MAX {
-            let what = format!("the document has more than {VALUES_MAX} keys and values; make it smaller, or use JSON");
+        let most = self.values_max;
+        if self.state.values > most {
+            let what = format!("the document has more than {most} keys and values; make it smaller, or use JSON");
             return Err(YamlError::new(at.line, what));
         }
         Ok(())

@@ -1,6 +1,6 @@
 //! Reads whole texts.
 
-use crate::load::{Dialect, Document, Loader};
+use crate::load::{Dialect, Document, Loader, VALUES_MAX};
 use crate::scalar::number;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Tree;
@@ -49,7 +49,7 @@ pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, YamlError> {
 /// Reads a text that has at most one document besides empty ones.
 pub fn document(text: &str) -> Result<Document, YamlError> {
     let mut found = Document::default();
-    for document in documents(text, Dialect::Kubernetes) {
+    for document in load(text, Dialect::Kubernetes, VALUES_MAX) {
         let document = document?;
         if found.root.is_null() {
             found = document;
@@ -60,9 +60,14 @@ pub fn document(text: &str) -> Result<Document, YamlError> {
     Ok(found)
 }
 
-/// Yields the documents of a text, up to the first error.
+/// Yields the documents of a file, up to the first error. A document can be a `List` of any number of objects, so its
+/// limit of values grows with the text.
 pub fn documents(text: &str, dialect: Dialect) -> impl Iterator<Item = Result<Document, YamlError>> {
-    let mut loader = Some(Loader::new(text.trim_start_matches('\u{feff}'), dialect));
+    load(text, dialect, VALUES_MAX.max(text.len()))
+}
+
+fn load(text: &str, dialect: Dialect, values_max: usize) -> impl Iterator<Item = Result<Document, YamlError>> {
+    let mut loader = Some(Loader::new(text.trim_start_matches('\u{feff}'), dialect, values_max));
     std::iter::from_fn(move || {
         let next = loader.as_mut()?.next_document().transpose();
         if !matches!(next, Some(Ok(_))) {

@@ -45,7 +45,6 @@ fn expensive_texts_are_refused() {
         (nested(128, ""), None),
         (nested(129, ""), Some(deep)),
         (format!("a: &a {}\nb: {}", nested(100, ""), nested(100, "*a")), Some(deep)),
-        (format!("a: [{}]", "a,".repeat(500_000)), Some("more than 500000 keys and values")),
         (format!("{}{{{keys}}}{}", "{<<: ".repeat(120), "}".repeat(120)), Some("more than 500000 keys and values")),
         (format!("a0: &a0 x\n{doubled}"), Some(aliasing)),
         (format!("a: &a [{}]\nb: [{}]", "x,".repeat(10_000), "*a,".repeat(10_000)), Some(aliasing)),
@@ -59,6 +58,14 @@ fn expensive_texts_are_refused() {
         let is_expected = found.as_ref().map(|found| expected.is_some_and(|expected| found.contains(expected)));
         assert_eq!(is_expected, expected.map(|_| true), "{text:.40}: {found:?}");
     }
+}
+
+#[test]
+fn a_list_in_a_file_may_have_more_values_than_one_object() {
+    let text = format!("items: [{}]", "a,".repeat(500_000));
+    assert_eq!(read(&text).unwrap()[0]["items"].as_array().map(Vec::len), Some(500_000));
+    let error = document(&text).map(drop).unwrap_err();
+    assert!(error.what.contains("more than 500000 keys and values"), "{error}");
 }
 
 #[test]
