@@ -149,8 +149,9 @@ impl Kubeconfig {
     }
 
     fn with(mut self, path: &Path, text: &str) -> Result<Self, ConfigError> {
-        let file: File =
-            dhow_yaml::from_str(text).map_err(|source| ConfigError::Parse { path: path.to_owned(), source })?;
+        // Of a repeated key, `kubectl` takes the last value.
+        let file = dhow_yaml::document(text).and_then(|document| document.root.to_type::<File>());
+        let file = file.map_err(|source| ConfigError::Parse { path: path.to_owned(), source })?;
         if self.current_context.is_empty() {
             self.current_context = file.current_context.unwrap_or_default();
         }
@@ -302,6 +303,8 @@ users: [{name: u, user: {token: t}}]
             .replace("{token: t}", "{<<: {token: 0123}}")
             .replace("{server", "{insecure-skip-tls-verify: no, server");
         assert_eq!(parse(&text).unwrap().token.as_deref(), Some("0123"));
+        let repeated = GOOD.replace("{token: t}", "{token: first, token: last}");
+        assert_eq!(parse(&repeated).unwrap().token.as_deref(), Some("last"));
     }
 
     #[test]
