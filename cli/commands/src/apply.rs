@@ -100,7 +100,7 @@ pub(crate) async fn apply_on_server(
     let (resource, namespace, name) = locate(session, discovery, manifest)?;
     let dry = if dry_run == DryRun::Server { "&dryRun=All" } else { "" };
     let path = format!("{}?{query}&fieldValidation=Strict{dry}", resource.path(Some(&namespace), Some(name)));
-    let body = ("application/apply-patch+yaml", manifest.to_string().into());
+    let body = ("application/apply-patch+yaml", as_yaml(manifest).into());
     match session.client.json(Method::PATCH, &path, Some(body)).await {
         Ok(_) => Ok(format!("{} serverside-applied{}", resource.label(name), dry_run.suffix())),
         Err(err) if err.is(409) => {
@@ -108,6 +108,20 @@ pub(crate) async fn apply_on_server(
         }
         Err(err) => Err(err.into()),
     }
+}
+
+/// Writes JSON that means the same as YAML, which forbids some characters and takes others for line breaks.
+fn as_yaml(manifest: &Tree) -> String {
+    let mut text = String::new();
+    for c in manifest.to_string().chars() {
+        if matches!(c, '\u{7f}'..='\u{9f}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}') {
+            let escape = format!("\\u{:04x}", u32::from(c));
+            text.push_str(&escape);
+        } else {
+            text.push(c);
+        }
+    }
+    text
 }
 
 /// Returns the type, namespace and name of a manifest.
@@ -190,6 +204,13 @@ fn with_last_applied(manifest: &Tree, namespace: Option<&str>) -> Tree {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_server_side_apply_keeps_every_character() {
+        let text = "a\u{85}b \u{2028} c \u{2029} \u{1}\u{7f}\u{9f}\u{feff}\u{fffe}\u{ffff}\t\n\\é😀";
+        let manifest = json!({"data": {"a": text}});
+        assert_eq!(dhow_yaml::document(&as_yaml(&manifest)).unwrap().root.to_tree(), manifest);
+    }
 
     #[test]
     fn the_annotation_is_what_kubectl_writes() {
