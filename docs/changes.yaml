@@ -241,6 +241,11 @@
       note: >-
         `dhow` now refuses it, because `kubectl` refuses or misreads it. Write `{key: }`, quote the address, or rename
         the anchor
+    - if: >-
+        A manifest or Compose file with a tab at the start of a comment line, a blank line or a block of text, or with
+        an unescaped control character
+      note: >-
+        `dhow` now refuses it, as `kubectl` does. Remove the tab, or write the text in double quotes, with escapes
 
   servers:
     - if: Registry settings for Docker Hub, or for a host that images spell in another letter case
