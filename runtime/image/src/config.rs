@@ -324,8 +324,7 @@ fn matched_bytes(name: &str, prefix: &str) -> Option<usize> {
         return Some(prefix.len());
     }
     // A prefix with one segment after Docker Hub's name is an owner, or else a repository without one.
-    let is_short_name =
-        prefix.starts_with(DOCKER_HUB) && Reference::parse(prefix).is_ok_and(|it| full_name(&it) == name);
+    let is_short_name = Reference::parse(prefix).is_ok_and(|it| it.is_on_docker_hub() && full_name(&it) == name);
     is_short_name.then_some(name.len())
 }
 
@@ -460,6 +459,13 @@ mod tests {
         let two = "registries: [{prefix: docker.io, mirrors: ['https://m']},
             {prefix: registry-1.docker.io, username: u, passwordFile: password}]";
         assert_eq!(users(&load(two).unwrap(), "docker.io/x"), [None, Some("u")]);
+    }
+
+    #[test]
+    fn a_registrys_prefix_does_not_match_an_image_of_that_name_in_the_cluster() {
+        for name in ["docker.io", "docker.io.example"] {
+            assert_eq!(matched_bytes(&full_name(&Reference::parse(name).unwrap()), name), None, "{name}");
+        }
     }
 
     #[test]
