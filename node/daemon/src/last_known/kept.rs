@@ -59,7 +59,10 @@ impl LastKnown {
             let pods = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
             let pods = pods.filter(|pod| daemon_set_of(pod).is_some_and(|set| sets.insert(set)));
             kept.pods = pods.filter_map(|pod| Some((pod.metadata.uid.clone()?, None))).collect();
-            kept.volumes.extend(self.local_volumes());
+            for (claim, handle) in self.local_volumes() {
+                // The data is still in the directory from an earlier restore, if no Pod has taken it over.
+                kept.volumes.entry(claim).or_insert(handle);
+            }
             kept.network = self.network();
         });
     }
@@ -173,7 +176,12 @@ impl LastKnown {
     }
 
     /// Adds to the content of a feed what it lacks in the namespaces of kept Pods, and forgets all that the store has.
-    pub(crate) fn complete(&self, mut feed: BTreeMap<String, Collection>) -> BTreeMap<String, Collection> {
+    /// `generation` is that of the cluster which has sent the feed.
+    pub(crate) fn complete(
+        &self,
+        mut feed: BTreeMap<String, Collection>,
+        generation: u64,
+    ) -> BTreeMap<String, Collection> {
         let is_empty = |kept: &Kept| kept.network.is_empty() && kept.volumes.is_empty();
         if is_empty(&self.kept.borrow()) {
             return feed;
@@ -184,12 +192,14 @@ impl LastKnown {
         let volumes = volumes.filter_map(|json| serde_json::from_str::<Tree>(json).ok());
         let handles: BTreeSet<String> = volumes.map(|it| meta::text(&it, "spec.csi.volumeHandle").to_owned()).collect();
         self.change_kept(|kept| {
-            kept.volumes.retain(|_, handle| !handles.contains(handle));
+            // A feed from before the restore still lists all that the store has lost.
+            let is_outdated = generation < kept.generation;
+            kept.volumes.retain(|_, handle| is_outdated || !handles.contains(handle));
             kept.network.retain(|resource, objects| {
                 objects.retain(|key, _| {
                     let (namespace, name) = key.split_once('/').unwrap_or_default();
                     namespaces.contains(if resource == NAMESPACES { name } else { namespace })
-                        && feed.get(resource).is_none_or(|all| !all.contains_key(key))
+                        && (is_outdated || feed.get(resource).is_none_or(|all| !all.contains_key(key)))
                 });
                 !objects.is_empty()
             });

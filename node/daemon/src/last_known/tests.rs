@@ -46,6 +46,19 @@ fn a_claim_keeps_the_directory_of_its_present_volume() {
     }
     known.put_object(sources::Source::Claim.key("ns", "ledger"), &json!({"spec": {"volumeName": "b"}}));
     assert_eq!(Vec::from_iter(known.local_volumes()), [("ns/ledger".to_owned(), "b".to_owned())]);
+
+    let listed: Arc<str> = json!({"spec": {"csi": {"volumeHandle": "b"}}}).to_string().into();
+    let volumes = Arc::new(BTreeMap::from([("b".to_owned(), listed)]));
+    let feed = BTreeMap::from([("persistentvolumes".to_owned(), volumes)]);
+    known.put_object(format!("{NODES}till"), &json!({}));
+    known.notice(1);
+    known.complete(feed.clone(), 0);
+    assert_eq!(known.former_volume("ns/ledger").as_deref(), Some("b"), "the feed is from before the restore");
+    known.put_object(sources::Source::Claim.key("ns", "ledger"), &json!({"spec": {"volumeName": "c"}}));
+    known.notice(2);
+    assert_eq!(known.former_volume("ns/ledger").as_deref(), Some("b"), "no Pod has taken the data over");
+    known.complete(feed, 2);
+    assert_eq!(known.former_volume("ns/ledger"), None, "the store has the volume");
 }
 
 #[test]

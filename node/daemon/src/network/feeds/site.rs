@@ -152,7 +152,7 @@ struct Applied {
 
 impl Applied {
     fn update(&mut self, feeder: &Feeder, tables: &[Table], mirror: &Mirror, generation: u64) {
-        let collections = feeder.last_known.complete(mirror.collections().clone());
+        let collections = feeder.last_known.complete(mirror.collections().clone(), generation);
         // A Pod that was deleted by force, or while the node was offline, needs its policies until it has ended.
         let scopes: BTreeSet<&str> = mirror.objects(SCOPES).map(|(name, _)| name.as_str()).collect();
         let pods = feeder.sandboxes.known().into_iter().map(|(_, pod)| pod);
