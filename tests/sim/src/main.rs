@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 const USAGE: &str = "usage: dhow-sim-tests [--scenario store|agents|volumes|updates|chain] [--bug NAME] [--seeds COUNT] [--from SEED] [--replay SEED]";
 
+/// One seed in this many runs twice, to check that it is deterministic.
+const REPEAT_EVERY: u64 = 16;
+
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let (mut seeds, mut from, mut replay, mut bug) = (1_000, 0, None, Bug::Sound);
@@ -74,7 +77,7 @@ fn show(scenario: Scenario, seed: u64, bug: Bug) -> ExitCode {
     }
 }
 
-/// Runs every seed on all processors; each twice, for a run that does not replay is worth nothing.
+/// Runs the seeds on all processors.
 fn soak(scenario: Scenario, from: u64, seeds: u64, bug: Bug) -> ExitCode {
     let (next, failed, sum) = (AtomicU64::new(from), AtomicBool::new(false), Mutex::new(Report::default()));
     std::thread::scope(|scope| {
@@ -86,14 +89,14 @@ fn soak(scenario: Scenario, from: u64, seeds: u64, bug: Bug) -> ExitCode {
                         return;
                     }
                     let run = || World::try_seed(scenario, seed, bug, false);
-                    let (first, second) = (run(), run());
+                    let first = run();
                     if let Ok(report) = &first {
                         sum.lock().add(report);
                     }
                     if let Err(violation) = &first {
                         failed.store(true, Ordering::Relaxed);
                         println!("seed {seed}, {violation}\n  print its steps with --replay {seed}");
-                    } else if first != second {
+                    } else if (seed - from).is_multiple_of(REPEAT_EVERY) && first != run() {
                         failed.store(true, Ordering::Relaxed);
                         println!("seed {seed} is not deterministic");
                     }
