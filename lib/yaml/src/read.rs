@@ -4,6 +4,7 @@ use crate::load::{Dialect, Document, Loader, VALUES_MAX};
 use crate::scalar::number;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Tree;
+use std::borrow::Cow;
 
 /// A text that is not YAML, exceeds a limit, or does not fit the wanted type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -37,7 +38,9 @@ pub fn read_as(text: &str, dialect: Dialect) -> Result<Vec<Tree>, YamlError> {
         Dialect::Kubernetes => Ok(document.root.to_tree()),
         Dialect::Compose => Ok(document.without_duplicates()?.to_tree()),
     };
-    documents(text, dialect).map(|document| tree(document?)).collect()
+    // `kubectl` ends every line of a file, so a block of text at the very end keeps its line break.
+    let ended = if text.ends_with(['\n', '\r']) { Cow::Borrowed(text) } else { Cow::Owned(format!("{text}\n")) };
+    documents(&ended, dialect).map(|document| tree(document?)).collect()
 }
 
 /// Reads a text with one document into a type. A repeated key is an error. Where the type has a string, a number or a

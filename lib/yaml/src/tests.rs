@@ -18,6 +18,17 @@ fn texts_mean_what_they_mean_to_kubernetes() {
 }
 
 #[test]
+fn the_end_of_a_file_ends_its_last_line() {
+    for (text, expected) in [("a: |\n  x", "x\n"), ("a: >\n  x", "x\n"), ("a: |-\n  x", "x"), ("a: |+\n  x\n", "x\n")] {
+        for dialect in [Dialect::Kubernetes, Dialect::Compose] {
+            assert_eq!(read_as(text, dialect).unwrap(), [json!({"a": expected})], "{text}");
+        }
+    }
+    // The API server adds no line break to a body.
+    assert_eq!(document("a: |\n  x").unwrap().root.to_tree(), json!({"a": "x"}));
+}
+
+#[test]
 fn valid_json_is_read_as_json() {
     for (text, expected) in [
         (r#"{"a": "\ud83d\ude00"}"#, r#"[{"a":"😀"}]"#),
