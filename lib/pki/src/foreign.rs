@@ -65,6 +65,10 @@ impl ServerCertVerifier for Pinned {
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         if !self.trusted.iter().any(|trusted| trusted == end_entity) {
+            // rustls refuses it too, but blames its mark as a CA and not the missing trust.
+            if is_self_signed_authority(end_entity) {
+                return Err(CertificateError::UnknownIssuer.into());
+            }
             return self.authorities.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
         }
         verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
@@ -80,6 +84,11 @@ impl ServerCertVerifier for Pinned {
     }
 
     verify_handshake_signatures!();
+}
+
+fn is_self_signed_authority(der: &[u8]) -> bool {
+    let Ok((_, cert)) = x509_parser::parse_x509_certificate(der) else { return false };
+    cert.is_ca() && cert.subject().as_raw() == cert.issuer().as_raw()
 }
 
 #[cfg(test)]
@@ -102,9 +111,7 @@ mod tests {
             let authorities = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build().unwrap();
             let name = ServerName::try_from(name.to_owned()).unwrap();
             let at = UnixTime::since_unix_epoch(std::time::Duration::from_secs(1_780_000_000 + hours * 3600));
-            Pinned { trusted, authorities }
-                .verify_server_cert(&first_certificate(cert).unwrap(), &[], &name, &[], at)
-                .is_ok()
+            Pinned { trusted, authorities }.verify_server_cert(&first_certificate(cert).unwrap(), &[], &name, &[], at)
         };
         for (bundle, name, hours, want) in [
             (ca.cert_pem(), "a.b.svc", 0, true),
@@ -113,10 +120,12 @@ mod tests {
             (&own, "a.b.svc", 2, false),
             (ca.cert_pem(), "a.b.svc", 2, false),
         ] {
-            assert_eq!(verify(bundle, &issued, name, hours), want, "{name} {hours}");
+            assert_eq!(verify(bundle, &issued, name, hours).is_ok(), want, "{name} {hours}");
         }
         let other = Ca::create("a.b.svc", now).unwrap();
-        assert!(!verify(other.cert_pem(), &issued, "a.b.svc", 0));
+        assert!(verify(other.cert_pem(), &issued, "a.b.svc", 0).is_err());
+        let refusal = verify(other.cert_pem(), ca.cert_pem(), "a.b.svc", 0).unwrap_err();
+        assert_eq!(refusal, rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer));
         assert!(foreign_client_config(Trust::Bundle(b"none"), None, &[]).is_err());
         assert!(foreign_client_config(Trust::Anybody, None, &["http/1.1"]).is_ok());
     }

@@ -216,7 +216,7 @@ impl Issuers {
     fn log_refusal(&self, issuer: &str, claims: &Tree, why: &str) {
         if self.is_notice_due(issuer, why) {
             let claim = |name: &str| claims[name].to_string().chars().take(CLAIM_CHARS_MAX).collect::<String>();
-            info!(why, iss = %claim("iss"), aud = %claim("aud"), sub = %claim("sub"), "refused a token");
+            warn!(why, iss = %claim("iss"), aud = %claim("aud"), sub = %claim("sub"), "refused a token");
         }
     }
 
