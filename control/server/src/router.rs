@@ -151,7 +151,11 @@ pub(crate) async fn handle(
     headers::add(answer.headers_mut(), app.membership.generation);
     if answer.status().is_server_error() && uri.path() == problems::PATH {
         // Otherwise a scraper behind a load balancer would stay with the one member that is cut off.
-        connection.dismissed.notify_one();
+        if is_h2 {
+            connection.dismissed.notify_one();
+        } else {
+            answer.headers_mut().insert(hyper::header::CONNECTION, hyper::header::HeaderValue::from_static("close"));
+        }
     }
     let kind = observed.kind.into_inner().unwrap_or_default();
     let is_served = observed.is_served.into_inner();
