@@ -90,6 +90,8 @@ fn each_planted_bug_of_updates_is_detected_by_its_check() {
 const CHAIN_SEEDS: u64 = 300;
 /// The seeds that also run with edits.
 const EDITED_SEEDS: u64 = 40;
+/// A change has started on a till whose release is then abandoned: at the end of a hold, and after a restore.
+const EDITED_REGRESSIONS: [u64; 2] = [2_769, 3_150];
 
 #[test]
 fn good_releases_finish_unattended_and_bad_ones_are_contained() {
@@ -106,7 +108,7 @@ fn good_releases_finish_unattended_and_bad_ones_are_contained() {
 
 #[test]
 fn releases_and_settings_keep_their_invariants() {
-    for seed in 0..EDITED_SEEDS {
+    for seed in (0..EDITED_SEEDS).chain(EDITED_REGRESSIONS) {
         if let Err(violation) = World::try_seed(Scenario::Chain, seed, Bug::Sound, false) {
             panic!("seed {seed}, {violation}\nreplay: cargo run -p dhow-sim-tests -- --scenario chain --replay {seed}");
         }

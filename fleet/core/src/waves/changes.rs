@@ -238,6 +238,10 @@ impl<'a> Round<'a> {
             self.status.changes.insert(number, stored);
             return;
         }
+        // A node that can no longer get the change must be free for the release, which it needs first.
+        for (id, _) in parts.iter().filter(|(_, part)| part.progress == Progress::Outdated && part.turn.is_none()) {
+            stored.record.started.remove(release.members[*id].name);
+        }
         self.forget_repaired(number, change, &mut stored.record);
         self.choose_first_wave(&mut stored.record, &members);
         let is_limited = stored.record.waves.is_empty() && !change.is_undo;
