@@ -66,7 +66,7 @@ pub struct Adoption {
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AdoptError {
-    #[error("no such device keeps a Pod of it")]
+    #[error("no such device has reported a kept Pod of it; try again when `dhow status` lists the devices")]
     NoWitness,
     #[error("node `{0}` has not saved its template; apply the manifest instead")]
     NoTemplate(String),

@@ -174,7 +174,9 @@ pub(crate) async fn set_up(mounter: &Mounter, uid: &Uid, pod: &Pod, ips: IpPair)
     Box::pin(former::take_over(mounter, pod, &plans)).await?;
     let node = Disk { layout: mounter.layout.clone(), host_paths: mounter.host_paths.clone() };
     let uid = uid.clone();
-    let unreported = local::unreported(&plans);
+    // A restored store may lack the volumes of a kept Pod, and would refuse the report.
+    let is_kept = mounter.objects.last_known().keeps(uid.as_str());
+    let unreported = if is_kept { Vec::new() } else { local::unreported(&plans) };
     let local = local::volumes(&plans);
     let size_limits = local::size_limits(&plans);
     let registry = mounter.registry.clone();

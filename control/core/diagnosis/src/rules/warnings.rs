@@ -74,7 +74,7 @@ fn has_rule(cluster: &Snapshot, kind: &str, reason: &str) -> bool {
              FailedPostStartHook NodeNotReady RequestsFailing SubscriptionLost CPUThrottled ResizeDeferred \
              MessagesSetAside ResizeInfeasible Stuck Evicted VolumeConditionAbnormal VolumeFailover"
         }
-        ("AgentUpdate" | "DaemonSet", "RolloutHalted" | "RolloutBlocked") => return true,
+        ("AgentUpdate" | "DaemonSet", "RolloutHalted" | "RolloutBlocked" | "SettingsHalted") => return true,
         ("Deployment", _) => "RolloutAborted",
         ("ReplicaSet" | "ReplicationController" | "StatefulSet" | "DaemonSet", _) => "FailedCreate UpdateBlocked",
         ("Job", _) => "FailedCreate BackoffLimitExceeded DeadlineExceeded PodFailurePolicy FailedIndexes",
