@@ -80,15 +80,15 @@ tool_kubectl() {
 
 # Fills Go's build cache, so that the test does not have to compile client-go.
 tool_client-go() { go -C "$root/tests/clients/go" build "${go_flags[@]}" -o /dev/null .; }
-tool_client-python() { pip_install kubernetes==37.0.2; }
-tool_client-js() { npm_install @kubernetes/client-node@1.4.0; }
+tool_client-python() { pip_install kubernetes==37.0.3; }
+tool_client-js() { npm_install @kubernetes/client-node@2.0.3; }
 tool_client-java() {
     mvn --batch-mode --quiet --file "$root/tests/clients/java/pom.xml" "-DoutputDirectory=$PWD" \
-        org.apache.maven.plugins:maven-dependency-plugin:3.8.1:copy-dependencies
+        org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies
 }
 
 tool_operator-go() { go -C "$root/tests/clients/operators/go" build "${go_flags[@]}" -o "$PWD/bin/greeter-go" .; }
-tool_operator-python() { pip_install kopf==1.45.2 kubernetes==37.0.2; }
+tool_operator-python() { pip_install kopf==1.45.2 kubernetes==37.0.3; }
 tool_operator-rust() {
     cargo install --quiet --debug --locked --path "$root/tests/clients/operators/rust" --root . --target-dir target
     rm -r target

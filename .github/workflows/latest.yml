@@ -33,11 +33,13 @@ jobs:
         with:
           node-version: latest
       # The builds of actions/setup-python are for Ubuntu.
-      - name: Install the newest Python
+      - name: Install the newest Python and GCC
         run: |
-          micromamba create --yes --prefix /opt/python --channel conda-forge python
+          micromamba create --yes --prefix /opt/toolchains --channel conda-forge python gcc_impl_linux-64
           mkdir /opt/bin
-          ln -s /opt/python/bin/python3 /opt/bin
+          ln -s /opt/toolchains/bin/python3 /opt/bin
+          printf '#!/bin/sh\nexec /opt/toolchains/bin/x86_64-conda-linux-gnu-cc --sysroot=/ "$@"\n' >/opt/bin/cc
+          chmod +x /opt/bin/cc
           echo /opt/bin >>"$GITHUB_PATH"
       - name: Install the languages' tools
         run: sed -n 's/^tool_\([a-z0-9-]*\)().*/\1/p' languages/*/tools.sh | xargs .ci/install system rust nextest

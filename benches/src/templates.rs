@@ -1,6 +1,6 @@
 //! Runs the scripts in `benches/templates`, which measure JavaScript and Python applications beside their usual servers.
 //!
-//! Needs `wrk`, `npm` and Python 3.11.
+//! Needs `wrk`, `npm` and Python 3.15.
 
 use crate::cluster::{binary, root};
 use anyhow::{Context as _, ensure};

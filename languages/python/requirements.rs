@@ -126,7 +126,7 @@ fn packages(parent: &Value, key: &str) -> Result<Option<Vec<String>>, String> {
 fn specifier(version: &str) -> Option<String> {
     let convert = |part: &str| {
         let part = part.trim();
-let number = part.trim_start_matches(['^', '~']).trim();
+        let number = part.trim_start_matches(['^', '~']).trim();
         let fields: Vec<&str> = number.split('.').collect();
         let fixed = match part.chars().next()? {
             '*' => return Some(String::new()),

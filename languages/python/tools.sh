@@ -5,7 +5,7 @@ tool_componentize-py() {
     expose venv/bin/componentize-py
 }
 tool_mypy() { pip_install mypy==2.5.0 && expose venv/bin/mypy; }
-tool_ruff() { pip_install ruff==0.17.8 && expose venv/bin/ruff; }
+tool_ruff() { pip_install ruff==0.17.9 && expose venv/bin/ruff; }
 
 # The adapter's types refer to these packages, and its unit tests compare it with the libpq in them.
 tool_psycopg() { pip_install 'psycopg[binary]' scramp --constraint "$root/languages/python/tests/constraints.txt"; }

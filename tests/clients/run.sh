@@ -34,7 +34,7 @@ case $1 in
         trap 'rm -r "$dir"' EXIT
         mkdir "$dir/upload"
         # The compiler is the linter. fabric8's classes refer to annotations that it does not ship, hence `-classfile`.
-        "$javac" -J-XX:TieredStopAtLevel=1 -Xlint:all,-classfile,-path -Werror -cp "$tools/client-java/*" -d "$dir" java/Main.java
+        "$javac" --release 25 -J-XX:TieredStopAtLevel=1 -Xlint:all,-classfile,-path -Werror -cp "$tools/client-java/*" -d "$dir" java/Main.java
         java -XX:TieredStopAtLevel=1 -cp "$dir:$tools/client-java/*" Main "$dir/upload"
         ;;
 esac

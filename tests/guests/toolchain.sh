@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Locates test tools. Sourced by the scripts that install them, build guests with them or run clients.
 
-# The links to the tools that `.ci/install` has installed. Go and Node.js are among them if PATH has no recent ones.
+# The links to the tools that `.ci/install` has installed.
 tools=${GUEST_TOOLS:-$(realpath "$(dirname "${BASH_SOURCE[0]}")/../..")/target/guest-tools}
 PATH=$tools/bin:$PATH
 
@@ -13,9 +13,11 @@ go_flags=(-buildvcs=false "-gcflags=all=-l -dwarf=false")
 # tool NAME: prints the path of a tool, or fails if it is not installed or too old.
 tool() {
     case $1 in
-        go | gofmt) is_at_least go1.26 go env GOVERSION ;;
-        node | npm) is_at_least v20 node --version ;;
-        python3) is_at_least "Python 3.11" python3 --version ;;
+        go | gofmt) is_at_least go1.27 go env GOVERSION ;;
+        javac) is_at_least "javac 25" javac --version ;;
+        mvn) is_at_least 3.10 mvn --batch-mode --quiet --version ;;
+        node | npm) is_at_least v26 node --version ;;
+        python3) is_at_least "Python 3.15" python3 --version ;;
     esac && command -v "$1"
 }
 

@@ -9,12 +9,8 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
-const NEEDS: &[&str] = &[
-    r#"test -x "$TOOLS/rust-recent/bin/cargo""#,
-    r#"test -x "$TOOLS/rust-app/server""#,
-    r#"test -x "$WASI_SDK_PATH/bin/clang""#,
-];
-const RECENT: &str = r#"export PATH="$TOOLS/rust-recent/bin:$PATH" CARGO_TARGET_DIR="$CACHE/target""#;
+const NEEDS: &[&str] = &[r#"test -x "$TOOLS/rust-app/server""#, r#"test -x "$WASI_SDK_PATH/bin/clang""#];
+const KEEP_BUILDS: &str = r#"export CARGO_TARGET_DIR="$CACHE/target""#;
 const HOST: &str = "host.dhow.internal";
 
 /// Enters a project whose lock file rules out the socket2 that the edit of socket2 0.5 needs.
@@ -22,6 +18,10 @@ const CONFLICT: &str = r#"mkdir -p ../conflict/src; cd ../conflict; echo 'fn mai
     printf '[app]\nentry = "src/main.rs"\n' >dhow.toml
     printf '[package]\nname = "conflict"\nedition = "2024"\n[dependencies]\nsocket2 = "=0.6.1"
         old = { package = "socket2", version = "=0.5.10" }\n' >Cargo.toml"#;
+
+/// Makes `rustc` report an older version.
+const OLD_COMPILER: &str = r#"mkdir ../bin; printf '#!/bin/sh\necho rustc 1.99.0\n' >../bin/rustc; chmod +x ../bin/rustc
+    export PATH="$PWD/../bin:$PATH""#;
 
 /// Five times the processor time of a build without a cache.
 const COLD_BUILD: Duration = Duration::from_secs(1400);
@@ -45,9 +45,10 @@ fn a_tokio_service_behaves_as_natively() {
     // With their times, unchanged sources are not compiled again.
     let copy = format!("cp -Rp '{LANGUAGES}/rust/tests/app' service");
     let ports = [&servers.postgres, &servers.redis, &servers.mqtt].map(Server::port);
-    let Some(project) = Project::create(&copy, "service", NEEDS, &ports) else { return };
+    let needs = [super::NEEDS, NEEDS].concat();
+    let Some(project) = Project::create(&copy, "service", &needs, &ports) else { return };
     if tools::wants_latest() {
-        project.run(&format!("{RECENT}; cargo update"));
+        project.run("cargo update");
     }
     project.run(r#"mkdir cases/migrations; echo "SELECT date('now', 'localtime')" >cases/migrations/1.sql"#);
     let fingerprint = || project.run("find Cargo.* server cases -type f -exec cksum {} + | sort");
@@ -62,15 +63,15 @@ fn a_tokio_service_behaves_as_natively() {
         {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "service-db"}, "stringData": {"url": data["DATABASE_URL"]}},
     ]});
     cluster.dhow(&["apply", "-f", &cluster.manifest("secrets.json", &secret.to_string())]);
-    let mut build = project.shell(&project.path(""), &format!("{RECENT}; dhow build"));
+    let mut build = project.shell(&project.path(""), &format!("{KEEP_BUILDS}; dhow build"));
     let built = build.output_within(COLD_BUILD).unwrap();
     assert!(built.status.success(), "{}", text(&built.stderr));
-    let again = project.run(&format!("{RECENT}; dhow deploy 2>&1"));
+    let again = project.run(&format!("{KEEP_BUILDS}; dhow deploy 2>&1"));
     assert!(!again.contains("   Compiling "), "{again}");
     assert!(again.contains("1.sql: SQLite's `localtime` is always UTC"), "{again}");
     assert!(tools::wants_latest() || !again.contains("Dhow's edits of"), "raise `tested` in crates.rs:\n{again}");
     assert_eq!(fingerprint(), before);
-    let refusal = project.run(&format!("{RECENT}; {CONFLICT}; dhow build 2>&1 || true"));
+    let refusal = project.run(&format!("{KEEP_BUILDS}; {CONFLICT}; dhow build 2>&1 || true"));
     assert!(refusal.contains("too old for WASI: socket2@0.6.1\nhint: run `cargo update`"), "{refusal}");
 
     let natively = TcpListener::bind((own_address(&project.path("")), 0)).unwrap().local_addr().unwrap();
@@ -123,18 +124,14 @@ impl Servers {
 }
 
 #[test]
-fn an_old_compiler_builds_no_server() {
+fn only_an_old_compiler_builds_no_server() {
     let create = r#"mkdir -p old/src; cd old
         printf '[package]\nname = "old"\nedition = "2024"\n[dependencies]\ntokio = { version = "=1.55.1", features = ["net", "rt"] }
             [profile.release]\nopt-level = 0\nstrip = true\n' >Cargo.toml
         echo 'fn main() { tokio::spawn(async { tokio::net::TcpListener::bind("127.0.0.1:80").await?.accept().await }); }' >src/main.rs"#;
     let Some(project) = Project::created_by(create, "old", super::NEEDS) else { return };
-    let minor: u32 = project.run("rustc --version | cut -d. -f2").trim().parse().unwrap();
-    let build =
-        || project.run(r#"RUSTFLAGS='--cfg tokio_unstable' CARGO_TARGET_DIR="$CACHE/target" dhow build 2>&1 || true"#);
-    let said = build();
-    assert_eq!(said.contains("would drop every connection"), minor < 97, "{said}");
+    project.run(&format!("{KEEP_BUILDS}; RUSTFLAGS='--cfg tokio_unstable' dhow build"));
     project.run("dhow init");
-    let said = build();
-    assert!(said.contains(if minor < 100 { "needs Rust 1.100" } else { "built old" }), "{said}");
+    let said = project.run(&format!("{OLD_COMPILER}; ! dhow build 2>&1"));
+    assert!(said.contains("needs Rust 1.100 or newer, and this folder uses rustc 1.99.0"), "{said}");
 }

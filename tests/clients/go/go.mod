@@ -1,7 +1,8 @@
 module dhow.dev/tests/clients
 
-go 1.26.0
+go 1.27.0
 
+// The tests compare `dhow describe` with the kubectl of this minor version.
 require (
 	k8s.io/api v0.36.1
 	k8s.io/apimachinery v0.36.1

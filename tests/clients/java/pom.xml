@@ -5,11 +5,14 @@
   <groupId>dev.dhow</groupId>
   <artifactId>client-test</artifactId>
   <version>0</version>
+  <properties>
+    <maven.compiler.release>25</maven.compiler.release>
+  </properties>
   <dependencies>
     <dependency>
       <groupId>io.fabric8</groupId>
       <artifactId>kubernetes-client</artifactId>
-      <version>7.4.0</version>
+      <version>8.0.0</version>
     </dependency>
     <!-- fabric8 needs it to upload a directory. -->
     <dependency>

@@ -1,6 +1,6 @@
 module example.com/checkout
 
-go 1.26.0
+go 1.27.0
 
 require modernc.org/sqlite v1.64.0
 

@@ -2,6 +2,8 @@
 // `NAME.dhow.js` runs only in the Pod, and so do the rows of `commands.json`.
 // `cases/support/comparison.js` runs on both, and each checks the other's results.
 //
+// Run it with Node.js 22, which the runtime implements: `.ci/install node22` installs that.
+//
 // Usage: DHOW_NODE_RUNTIME=FOLDER node run-cases.mjs [PREFIX...]
 
 import assert from "node:assert/strict";

@@ -31,7 +31,7 @@ const OTHERS = [
   ["pnpm", "7.33.7"],
   ["pnpm", "8.15.9"],
   ["pnpm", "9.15.9"],
-  ["pnpm", "11.29.2", 22],
+  ["pnpm", "11.29.2"],
   ["pnpm", "12.31.0"],
   ["yarn", "1.22.22"],
   ["@yarnpkg/cli-dist", "2.4.2"],
@@ -119,13 +119,11 @@ after(() => {
 });
 
 for (const row of [...USUAL, ...OTHERS]) {
-  const [provider, version, nodeNeeded = 0] = row;
+  const [provider, version] = row;
   const skip =
-    (OTHERS.includes(row) &&
-      process.env.DHOW_TEST_LATEST !== "1" &&
-      "SKIPPED: it needs DHOW_TEST_LATEST=1") ||
-    (Number.parseInt(process.versions.node, 10) < nodeNeeded &&
-      `SKIPPED: it needs Node.js ${nodeNeeded}`);
+    OTHERS.includes(row) &&
+    process.env.DHOW_TEST_LATEST !== "1" &&
+    "SKIPPED: it needs DHOW_TEST_LATEST=1";
   test(`${provider} ${version}`, { skip }, () => check(provider, version));
 }
 

@@ -93,12 +93,7 @@ def is_rejected(connection: Any, parameters: Any) -> bool:
 
 
 def in_transaction(path: str) -> sqlite3.Connection:
-    """The native Python may be older than `autocommit`."""
-    if sys.version_info >= (3, 12):
-        return sqlite3.connect(path, timeout=0, autocommit=False)
-    connection = sqlite3.connect(path, timeout=0)
-    connection.execute("BEGIN")
-    return connection
+    return sqlite3.connect(path, timeout=0, autocommit=False)
 
 
 def check_zone(path: str) -> dict[str, bool]:

@@ -113,9 +113,7 @@ async function main() {
     (await fs.promises.readdir("copy", { recursive: true })).sort(),
     tree,
   );
-  // Node.js 20 does not enter the link.
-  if (parseInt(process.versions.node, 10) >= 22)
-    assert.equal(fs.readdirSync("copy", typed).length, tree.length);
+  assert.equal(fs.readdirSync("copy", typed).length, tree.length);
   assert.equal((await fs.promises.readdir("copy", typed)).length, 3);
   fs.unlinkSync("copy/linked");
 

@@ -1,6 +1,6 @@
 module example.com/ops
 
-go 1.26
+go 1.27.0
 
 require github.com/fsnotify/fsnotify v1.10.1
 
