@@ -35,7 +35,7 @@ const JS_ADAPTER: Adapter = Adapter {
 const JS: Template = Template {
     kind: "http",
     language: Some("js"),
-    about: "An HTTP service in JavaScript, with Hono. It needs Node.js 20 or newer.",
+    about: "An HTTP service in JavaScript, with Hono. It needs Node.js 26 or newer.",
     source: "src/app.js",
     test: "npm install\nnpm test",
     memory: "256Mi",
@@ -65,7 +65,7 @@ const TS_ADAPTER: Adapter = Adapter {
 
 const TS: Template = Template {
     language: Some("ts"),
-    about: "An HTTP service in TypeScript, with Hono. It needs Node.js 20 or newer.",
+    about: "An HTTP service in TypeScript, with Hono. It needs Node.js 26 or newer.",
     source: "src/app.ts",
     adapters: &[&TS_ADAPTER],
     layers: &[
@@ -84,7 +84,7 @@ pub(super) const TEMPLATES: &[Template] = &[
     Template {
         kind: "postgres",
         about: "An HTTP service in JavaScript that keeps notes in PostgreSQL, with Hono and Kysely. `GET /` lists \
-                the notes, and `POST /` adds the request's body. It needs Node.js 20 or newer.",
+                the notes, and `POST /` adds the request's body. It needs Node.js 26 or newer.",
         layers: &[
             BASE,
             TSCONFIG,
@@ -99,7 +99,7 @@ pub(super) const TEMPLATES: &[Template] = &[
     Template {
         kind: "sqlite",
         about: "An HTTP service in JavaScript that keeps notes in SQLite, with Hono and Kysely. `GET /` lists \
-                the notes, and `POST /` adds the request's body. It needs Node.js 20 or newer.",
+                the notes, and `POST /` adds the request's body. It needs Node.js 26 or newer.",
         layers: &[
             BASE,
             TSCONFIG,
@@ -115,7 +115,7 @@ pub(super) const TEMPLATES: &[Template] = &[
     Template {
         kind: "postgres",
         about: "An HTTP service in TypeScript that keeps notes in PostgreSQL, with Hono and Kysely. `GET /` lists \
-                the notes, and `POST /` adds the request's body. It needs Node.js 20 or newer.",
+                the notes, and `POST /` adds the request's body. It needs Node.js 26 or newer.",
         layers: &[
             BASE,
             TSCONFIG,
@@ -130,7 +130,7 @@ pub(super) const TEMPLATES: &[Template] = &[
     Template {
         kind: "sqlite",
         about: "An HTTP service in TypeScript that keeps notes in SQLite, with Hono and Kysely. `GET /` lists \
-                the notes, and `POST /` adds the request's body. It needs Node.js 20 or newer.",
+                the notes, and `POST /` adds the request's body. It needs Node.js 26 or newer.",
         layers: &[
             BASE,
             TSCONFIG,

@@ -50,7 +50,7 @@ const NOTES_TEST: Layer = folder!("python/templates/notes");
 const HTTP: Template = Template {
     kind: "http",
     language: Some("python"),
-    about: "An HTTP service in Python, with Flask. It needs Python 3.11 or newer, with `venv`.",
+    about: "An HTTP service in Python, with Flask. It needs Python 3.15 or newer, with `venv`.",
     source: "web.py",
     test: "dhow build   # installs the dependencies\n.dhow/venv/bin/python -m unittest",
     memory: "512Mi",
@@ -65,13 +65,13 @@ pub(super) const TEMPLATES: &[Template] = &[
     HTTP,
     Template {
         kind: "postgres",
-        about: "A service for notes, with Flask, SQLAlchemy and PostgreSQL. It needs Python 3.11 or newer, with `venv`.",
+        about: "A service for notes, with Flask, SQLAlchemy and PostgreSQL. It needs Python 3.15 or newer, with `venv`.",
         layers: &[COMMON, folder!("python/templates/postgres"), NOTES_TEST, POSTGRES, POSTGRES_MIGRATIONS, SERVICE],
         ..HTTP
     },
     Template {
         kind: "sqlite",
-        about: "A service for notes, with Flask and SQLite. It needs Python 3.11 or newer, with `venv`.",
+        about: "A service for notes, with Flask and SQLite. It needs Python 3.15 or newer, with `venv`.",
         layers: &[
             COMMON,
             layer!("python/templates/http": "pyproject.toml"),

@@ -23,9 +23,9 @@ const NOTES: [(&str, &str); 4] = [
     ("ts-postgres", "--lang ts --template postgres"),
     ("ts-sqlite", "--lang ts --template sqlite"),
 ];
-const LIBRARIES: &str = r#""dependencies": {"@hono/node-server": "2.1.13", "@noble/ciphers": "2.5.0",
-    "@noble/hashes": "2.5.1", "@types/better-sqlite3": "9.6.0", "drizzle-orm": "0.45.4", "jose": "6.3.1",
-    "dotenv": "16.6.1", "node-sqlite3-wasm": "0.8.62", "uuid": "14.0.3", "zod": "4.6.7","#;
+const LIBRARIES: &str = r#""dependencies": {"@hono/node-server": "2.2.0", "@noble/ciphers": "2.5.0",
+    "@noble/hashes": "2.5.1", "@types/better-sqlite3": "9.6.0", "drizzle-orm": "0.45.4", "jose": "6.3.3",
+    "dotenv": "18.0.10", "node-sqlite3-wasm": "0.8.62", "uuid": "14.0.3", "zod": "4.7.4","#;
 const MERGE: &str = "cp ../ts-postgres/package.json .; mv src/app.ts src/hello.ts; mv src/entry.ts src/app.ts";
 const REUSE_BUILD: &str = r#"ln -s ../ts-app/.dhow/app.wasm .; rm package.json
     printf '[build]\ncommand = "true"\noutput = "app.wasm"\n' >dhow.toml"#;

@@ -18,7 +18,7 @@ pub const VERSIONS: &str = "python3 -c 'import sys; print(sys.version, sys.execu
 const CONSTRAINTS: &str = include_str!("constraints.txt");
 const USE_LATEST: &str = "sed -Ei 's/==[0-9.]+//g' pyproject.toml; : >.constraints";
 const LIBRARIES: &str = r#"dependencies = ["django==5.2.20", "gunicorn==27.0.1", "httpx==0.29.0",
-    "psycopg2==2.9.9", "pyjwt==2.15.1", "python-multipart==0.0.37",
+    "psycopg2==2.9.13", "pyjwt==2.16.0", "python-multipart==0.0.38",
     "requests==2.34.2", "starlette==1.11.2", "#;
 const MERGE: &str = "cp ../py-sqlite/web.py sqlite_web.py; cd ../py-postgres
     cp web.py ../py-app/postgres_web.py; cp -R database.py migrations pyproject.toml ../py-app; cd ../py-app

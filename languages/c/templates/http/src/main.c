@@ -6,7 +6,6 @@
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -34,12 +33,12 @@ struct client {
 static struct client clients[CLIENTS_MAX];
 static struct response response;
 
-// Returns the value of a header, or NULL. `name` includes the colon.
+// Returns the value of a header, or nullptr. `name` includes the colon.
 static const char *find_header(const char *head, const char *body, const char *name) {
     for (const char *line = strstr(head, "\r\n"); line && line + 2 < body; line = strstr(line + 2, "\r\n")) {
         if (strncasecmp(line + 2, name, strlen(name)) == 0) return line + 2 + strlen(name);
     }
-    return NULL;
+    return nullptr;
 }
 
 // Fills in `response`, or returns false if the request is incomplete.
@@ -52,7 +51,7 @@ static bool answer(char *head, size_t length) {
     const char *body = end + 4;
     size_t head_length = (size_t)(body - head);
     const char *declared = find_header(head, body, "content-length:");
-    unsigned long long body_length = declared ? strtoull(declared, NULL, 10) : 0;
+    unsigned long long body_length = declared ? strtoull(declared, nullptr, 10) : 0;
 
     if (find_header(head, body, "transfer-encoding:")) {
         respond(&response, 411, "the request needs a Content-Length\n");
@@ -108,18 +107,18 @@ static bool advance(struct client *client) {
 }
 
 static void accept_client(int listener, struct client *client) {
-    client->socket = accept(listener, NULL, NULL);
+    client->socket = accept(listener, nullptr, nullptr);
     if (client->socket < 0) return;
     fcntl(client->socket, F_SETFL, O_NONBLOCK);
     client->state = READING;
-    client->deadline = time(NULL) + TIMEOUT_SECONDS;
+    client->deadline = time(nullptr) + TIMEOUT_SECONDS;
     client->length = client->sent = 0;
 }
 
 // Waits for the sockets, and serves those that are ready.
 static void serve_once(int listener) {
     struct pollfd sockets[CLIENTS_MAX + 1];
-    struct client *active[CLIENTS_MAX], *unused = NULL;
+    struct client *active[CLIENTS_MAX], *unused = nullptr;
     nfds_t count = 0;
     for (struct client *client = clients; client < clients + CLIENTS_MAX; client++) {
         if (client->state == UNUSED) {
@@ -131,12 +130,12 @@ static void serve_once(int listener) {
     }
     // Without an unused client, new connections wait in the listener's backlog.
     sockets[count] = (struct pollfd){.fd = listener, .events = POLLIN};
-    if (poll(sockets, count + (unused != NULL), count > 0 ? 1000 : -1) < 0) {
+    if (poll(sockets, count + (unused != nullptr), count > 0 ? 1000 : -1) < 0) {
         perror("poll");
         exit(EXIT_FAILURE);
     }
     for (nfds_t i = 0; i < count; i++) {
-        if (time(NULL) > active[i]->deadline || (sockets[i].revents && !advance(active[i]))) {
+        if (time(nullptr) > active[i]->deadline || (sockets[i].revents && !advance(active[i]))) {
             close(active[i]->socket);
             active[i]->state = UNUSED;
         }

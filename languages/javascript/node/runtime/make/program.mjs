@@ -7,7 +7,7 @@ import path from "node:path";
 import { below, HERE, run, update } from "./system.mjs";
 
 export const TARGET = "wasm32-wasip2";
-const RUST_MINOR = 95;
+const RUST_MINOR = 100;
 
 /** The parts of crates that are compiled. */
 const COMPILED = [
