@@ -52,7 +52,8 @@ fn base64(units: &[u16]) -> Vec<u8> {
 /// Stops at the first invalid pair, as Node.js does.
 fn hex(units: &[u16]) -> Vec<u8> {
     let digit = |unit: u16| char::from(unit as u8).to_digit(16);
-    units.chunks_exact(2).map_while(|pair| Some((digit(pair[0])? << 4 | digit(pair[1])?) as u8)).collect()
+    let (pairs, _) = units.as_chunks();
+    pairs.iter().map_while(|&[high, low]| Some((digit(high)? << 4 | digit(low)?) as u8)).collect()
 }
 
 #[rquickjs::module]

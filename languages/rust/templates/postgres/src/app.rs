@@ -1,5 +1,7 @@
 //! A list of notes in PostgreSQL. The node pools the connections and does the TLS.
 
+#![allow(clippy::result_large_err, reason = "the interface defines the error")]
+
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
@@ -34,7 +36,6 @@ async fn add(text: String) -> Result<Response, Error> {
     Ok(StatusCode::CREATED.into_response())
 }
 
-#[allow(clippy::result_large_err, reason = "the interface defines the error")]
 fn open() -> Result<Connection, Error> {
     let url = std::env::var("DATABASE_URL")
         .map_err(|_| Error::ConnectionFailed("DATABASE_URL is not set".into()))?;
