@@ -5,7 +5,7 @@
 
 use dhow_types::Time;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 
 use dhow_types::duration_ns;
 
@@ -53,13 +53,14 @@ impl Zone {
         TimeZoneDatabase::bundled().get(name).ok().map(Self)
     }
 
-    fn at(&self, minute: i64) -> Option<Zoned> {
-        Some(Timestamp::from_second(minute.checked_mul(60)?).ok()?.to_zoned(self.0.clone()))
+    fn at(&self, minute: i64) -> Option<ZonedDateTime> {
+        Some(Timestamp::from_second(minute.checked_mul(60)?).ok()?.to_zoned_datetime(self.0.clone()))
     }
 
     /// A time in this zone, `2026-01-02T15:04:05+01:00`.
     pub fn format(&self, time: Time) -> String {
-        let zoned = Timestamp::from_second(time.as_ms().div_euclid(1000)).map(|at| at.to_zoned(self.0.clone()));
+        let zoned =
+            Timestamp::from_second(time.as_ms().div_euclid(1000)).map(|at| at.to_zoned_datetime(self.0.clone()));
         match zoned {
             Ok(zoned) if zoned.offset().seconds() != 0 => zoned.strftime("%Y-%m-%dT%H:%M:%S%:z").to_string(),
             _ => time.to_rfc3339(),
@@ -143,7 +144,7 @@ impl Fields {
         }
     }
 
-    fn has_day(&self, at: &Zoned) -> bool {
+    fn has_day(&self, at: &ZonedDateTime) -> bool {
         let day = has(self.days, at.day());
         let weekday = has(self.weekdays, at.weekday().to_sunday_zero_offset());
         if self.any_day { day && weekday } else { day || weekday }

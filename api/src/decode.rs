@@ -354,7 +354,7 @@ pub(crate) fn base64_bytes(text: &str) -> Result<Vec<u8>, usize> {
     // Go skips line ends inside base64 text.
     let joined: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     BASE64.decode(joined.as_bytes()).map_err(|error| match error {
-        base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol(at, _) => at,
+        base64::DecodeError::InvalidByte(at, _) | base64::DecodeError::InvalidLastSymbol { offset: at, .. } => at,
         base64::DecodeError::InvalidLength(_) | base64::DecodeError::InvalidPadding => joined.len(),
     })
 }

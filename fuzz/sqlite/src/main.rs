@@ -10,6 +10,7 @@ mod script;
 
 use std::sync::LazyLock;
 
+use dhow_test_features as _;
 use tokio::runtime::{Builder, Runtime};
 
 /// Short, because many inputs wait for a lock or never end.

@@ -69,7 +69,7 @@ impl Ledger {
     /// Grants an allowance, unless all of them together would exceed `total_max`.
     pub fn allow(self: &Arc<Self>, bytes: u64, total_max: u64) -> Option<Allowance> {
         let add = |total: u64| Some(total + bytes).filter(|total| *total <= total_max);
-        self.allowances.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        self.allowances.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Allowance { ledger: self.clone(), bytes })
     }
 

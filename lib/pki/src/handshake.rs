@@ -4,6 +4,7 @@ use rustls::crypto::CryptoProvider;
 use std::sync::{Arc, LazyLock};
 
 /// The cipher suites and signature algorithms of TLS connections.
+#[expect(deprecated, reason = "ring has no post-quantum algorithms, but is small and needs only a C compiler")]
 pub static PROVIDER: LazyLock<Arc<CryptoProvider>> =
     LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
 

@@ -187,6 +187,7 @@ impl Bucket {
         let size = parts.iter().map(|part| part.size).sum();
         let etags: Vec<_> = parts.iter().map(|part| part.etag.clone()).collect();
         let body = self.api.complete_multipart_upload(None, key, id, etags.iter().map(String::as_str)).body();
+        let body = body.map_err(|_| self.failed("a part got an invalid ETag"))?;
         let complete = |keys: &Credentials| {
             signed(&self.api.complete_multipart_upload(Some(keys), key, id, etags.iter().map(String::as_str)))
         };

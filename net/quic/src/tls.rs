@@ -37,7 +37,7 @@ impl fmt::Debug for Tls {
 
 impl Tls {
     pub(crate) fn server(&self, peers: &SitePeers) -> Result<QuicServerConfig, QuicError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = dhow_pki::PROVIDER.clone();
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(self.roots()?), provider.clone())
             .build()
             .map_err(identity)?;
@@ -53,7 +53,7 @@ impl Tls {
 
     #[expect(clippy::disallowed_methods, reason = "the peer is one of the cluster's nodes")]
     pub(crate) fn client(&self, peers: &SitePeers) -> Result<QuicClientConfig, QuicError> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = dhow_pki::PROVIDER.clone();
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()?), provider.clone())
             .build()
             .map_err(identity)?;
@@ -173,7 +173,7 @@ mod tests {
             let cert_pem = signer.sign_csr(&csr, &subject, &[], Usage::Both, issued, 1).unwrap();
             let tls = Tls { ca_pem: ca.cert_pem().to_owned(), cert_pem, key_pem: key_pem.clone() };
             let roots = Arc::new(tls.roots().unwrap());
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let provider = dhow_pki::PROVIDER.clone();
             let callers = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone()).build().unwrap();
             let servers = WebPkiServerVerifier::builder_with_provider(roots, provider).build().unwrap();
             let callers = CallerVerifier(callers, peers.clone());

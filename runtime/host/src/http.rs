@@ -207,6 +207,7 @@ fn is_closed(error: &hyper::Error) -> bool {
     error.is_incomplete_message() || error.is_closed() || error.is_canceled()
 }
 
+#[expect(clippy::result_large_err, reason = "the response is as large as the request that a failure returns")]
 async fn exchange(
     mut lease: Lease,
     request: Request<WasiBody>,

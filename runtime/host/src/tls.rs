@@ -151,7 +151,7 @@ fn latest(
 
 #[expect(clippy::disallowed_methods, reason = "these are a guest's connections")]
 pub fn trusting(roots: RootCertStore) -> Result<ClientConfig, rustls::Error> {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let mut config = ClientConfig::builder_with_provider(dhow_pki::PROVIDER.clone())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_no_client_auth();

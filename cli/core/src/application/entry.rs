@@ -106,7 +106,7 @@ impl Application<'_> {
         // In a workspace, the scripts at the top are those of another package.
         let folder = self.image().layout.folder_at(&start.directory, &self.project.listing).unwrap_or_default();
         if matches!(words[0].as_str(), "npm" | "pnpm" | "yarn") && !folder.is_empty() {
-            return Some(shell::join(&words)).filter(|_| !self.project.listing.has(&join(&folder, "package.json")));
+            return (!self.project.listing.has(&join(&folder, "package.json"))).then(|| shell::join(&words));
         }
         let mut expects_file = words[0] == "node" || words[0].starts_with("python");
         let mut translated = vec![words[0].clone()];

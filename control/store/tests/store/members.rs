@@ -56,7 +56,7 @@ impl Peers for Wire {
         self.runtime.spawn(async move {
             let mut stream: Vec<u8> = snapshot.flat_map(|piece| piece.to_vec()).collect();
             network.streams.lock().unwrap().insert(to, stream.clone());
-            let spoil = network.spoils.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
+            let spoil = network.spoils.try_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1));
             match spoil {
                 Ok(left) if left % 2 == 0 => stream.truncate(stream.len() / 2),
                 Ok(_) => stream[60] ^= 4,

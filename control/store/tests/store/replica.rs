@@ -230,7 +230,7 @@ fn child_that_writes_until_it_is_killed() {
             .map(|task| {
                 let (replica, padding) = (replica.clone(), padding.clone());
                 tokio::spawn(async move {
-                    for n in start.. {
+                    for n in start..u64::MAX {
                         let name = format!("t{task}-{}", n % 30);
                         let applied = replica.write(put(&name, &format!("{n}-{padding}"), Expect::Any)).await.unwrap();
                         let line = format!("ack {name} {n} {}\n", applied.revision);

@@ -116,7 +116,7 @@ impl PolicySpec {
 
 impl Rule {
     fn of(tree: &Value, peers: &str) -> Rule {
-        let list = |field| Some(array(tree, field)).filter(|_| array(tree, field).next().is_some());
+        let list = |field| array(tree, field).next().map(|_| array(tree, field));
         Rule {
             // Protocols that no pod speaks are left out: a rule of them alone allows nothing, not everything.
             ports: list("ports").map(|ports| ports.filter_map(PortRule::of).collect()),

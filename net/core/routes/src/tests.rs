@@ -178,7 +178,10 @@ fn annotations_say_what_is_wrong_with_them() {
         let rule = policy(name, value).retry.unwrap();
         (rule.after_break, rule.after_silence, rule.statuses, rule.retries_max)
     };
-    assert_eq!(retry("proxy-next-upstream", "timeout http_503"), (false, true, vec![503..=503], 2));
+    assert_eq!(
+        retry("proxy-next-upstream", "timeout http_503"),
+        (false, true, vec![std::ops::RangeInclusive::new(503, 503)], 2)
+    );
     assert_eq!(retry("proxy-next-upstream", "off"), (false, false, vec![], 2));
     assert_eq!(retry("proxy-next-upstream-tries", "5"), (true, true, vec![], 4));
     assert!(!policy("whitelist-source-range", "home").allows_client([10, 1, 2, 3].into()), "a bad list lets nobody in");

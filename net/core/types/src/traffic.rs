@@ -133,7 +133,10 @@ mod tests {
         for (annotations, expected) in [
             (json!({}), none()),
             (json!({"other/name": "x", RETRY_LIMIT: "2"}), none()),
-            (json!({RETRY_HTTP: "5xx"}), TrafficPolicy { retry: Some(retry(&[500..=599], true)), ..none() }),
+            (
+                json!({RETRY_HTTP: "5xx"}),
+                TrafficPolicy { retry: Some(retry(&[RangeInclusive::new(500, 599)], true)), ..none() },
+            ),
             (
                 json!({RETRY_HTTP: "500, 429-430", RETRY_LIMIT: "3", RETRY_TIMEOUT: "300ms", REQUEST_TIMEOUT: "1m"}),
                 TrafficPolicy {

@@ -56,6 +56,7 @@ impl Http1 {
     }
 
     /// Sends a request and waits for the head of its response. The body comes while the connection is driven on.
+    #[expect(clippy::result_large_err, reason = "the response is as large as the request that a failure returns")]
     pub(crate) async fn send(
         mut self: Box<Self>,
         request: Request<RequestBody>,

@@ -322,7 +322,7 @@ pub(crate) async fn ask_by_tls(port: u16, name: &str, request: &str) -> (Certifi
 
 /// Agrees on keys.
 pub(crate) async fn greet_by_tls(port: u16, name: &str) -> std::io::Result<TlsStream<TcpStream>> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = dhow_pki::PROVIDER.clone();
     let config = rustls::ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
         .unwrap()

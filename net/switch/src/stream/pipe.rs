@@ -56,7 +56,7 @@ static DEEP: AtomicUsize = AtomicUsize::new(0);
 impl Deep {
     fn take() -> Option<Self> {
         let more = |count: usize| (count < DEEP_MAX).then_some(count + 1);
-        DEEP.fetch_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok().then(|| Self)
+        DEEP.try_update(Ordering::Relaxed, Ordering::Relaxed, more).is_ok().then(|| Self)
     }
 }
 

@@ -155,7 +155,7 @@ fn label(bucket: &BucketId) -> String {
     if validate::label_value(&bucket.name).is_empty() {
         return bucket.name.clone();
     }
-    let digest = format!("{:x}", Sha256::digest(&bucket.name));
+    let digest = hex::encode(Sha256::digest(&bucket.name));
     format!("sha256-{digest:.56}")
 }
 
@@ -163,7 +163,7 @@ fn label(bucket: &BucketId) -> String {
 fn name(bucket: &BucketId, key: &str) -> String {
     // No label has a zero byte.
     let hash = Sha256::new().chain_update(label(bucket)).chain_update([0]).chain_update(key).finalize();
-    format!("{NAME_PREFIX}{hash:x}")
+    format!("{NAME_PREFIX}{}", hex::encode(hash))
 }
 
 /// What a key's ConfigMap says.

@@ -62,7 +62,7 @@ impl ContainerFiles {
 
     /// Leaves the container nothing to write to but what it mounts, and the directory of the file `message`.
     pub(crate) fn protect(&mut self, message: &str) {
-        let kept = Some(split(message).0).filter(|_| !self.is_mounted(message));
+        let kept = (!self.is_mounted(message)).then(|| split(message).0);
         self.scratch.iter_mut().for_each(|scratch| scratch.read_only = Some(scratch.guest.as_str()) != kept);
     }
 

@@ -102,7 +102,7 @@ impl DedicatedPools {
 
     fn take_place(self: &Arc<Self>, memory: &NodeMemory) -> Option<Place> {
         let one_more = |open| (open < pools_max(memory)).then_some(open + 1);
-        self.open.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok().map(|_| Place(self.clone()))
+        self.open.try_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok().map(|_| Place(self.clone()))
     }
 }
 

@@ -77,7 +77,7 @@ impl CpuShare {
         let most = floor.saturating_add(self.scaled(LAG_MAX_NS));
         let near = |at: u64| Some(at.clamp(floor, most));
         // The closure never refuses.
-        self.virtual_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, near).ok();
+        self.virtual_ns.try_update(Ordering::Relaxed, Ordering::Relaxed, near).ok();
     }
 
     fn virtual_ns(&self) -> u64 {

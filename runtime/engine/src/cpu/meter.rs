@@ -275,7 +275,7 @@ impl Cpu {
             Some(cool_at.min(hottest))
         };
         // The closure never refuses.
-        self.cool_at_ns.fetch_update(Ordering::Relaxed, Ordering::Relaxed, heated).ok();
+        self.cool_at_ns.try_update(Ordering::Relaxed, Ordering::Relaxed, heated).ok();
     }
 
     /// How much there is to forget.

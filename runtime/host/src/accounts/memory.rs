@@ -424,7 +424,7 @@ impl MemoryAccount {
     fn take_for_probe(&self, wanted: u64) -> Result<(), OutOfMemory> {
         let limit = self.effective_limit().unwrap_or(UNLIMITED);
         let add = |held: u64| held.checked_add(wanted).filter(|sum| *sum <= limit);
-        let taken = self.probes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add);
+        let taken = self.probes.try_update(Ordering::Relaxed, Ordering::Relaxed, add);
         taken.map(drop).map_err(|held| OutOfMemory { limit, held, wanted })
     }
 

@@ -182,7 +182,7 @@ impl Quota {
         };
         let fits = |left: &i64| bytes == 0 || left.saturating_add_unsigned(excess) >= 0;
         let left = |room: i64| room.checked_sub_unsigned(bytes).filter(fits);
-        self.room.fetch_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
+        self.room.try_update(Ordering::Relaxed, Ordering::Relaxed, left).is_ok()
     }
 
     /// What all files take now: each once, however many names it has, and each of its names.

@@ -261,6 +261,7 @@ impl Lease {
     }
 
     /// Sends a request and waits for the head of its answer.
+    #[expect(clippy::result_large_err, reason = "the response is as large as the request that a failure returns")]
     pub(super) async fn send(&mut self, mut request: Request<WasiBody>) -> Result<Response<Incoming>, SendFailure> {
         let uri = request.uri().clone();
         let host = request.headers().get(header::HOST).cloned();

@@ -9,13 +9,12 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use sha2::{Digest, Sha256};
 use tar::{Builder, EntryType, Header};
 
 use super::lock::{Component, ContentPath, LockedApp};
 use super::{Pull, PullError};
 use crate::archive::{Archive, ArchiveError, FILES_MAX, LIMITS};
-use crate::manifest::{Defaults, Descriptor, SPIN_ARCHIVE, clean, hex_of};
+use crate::manifest::{Defaults, Descriptor, SPIN_ARCHIVE, clean};
 use crate::store::{Files, Parts};
 
 impl Pull<'_> {
@@ -114,9 +113,8 @@ fn find(dir: &Path, found: &mut BTreeMap<String, Content>, more: &mut usize) -> 
         if kind.is_dir() {
             find(&at, found, more)?;
         } else if kind.is_file() {
-            let mut hash = Sha256::new();
-            io::copy(&mut File::open(&at)?, &mut hash)?;
-            found.insert(hex_of(&hash.finalize()), Content { at, seen: None });
+            let digest = format!("sha256:{}", dhow_files::sha256(&at)?);
+            found.insert(digest, Content { at, seen: None });
         }
     }
     Ok(())

@@ -1,19 +1,16 @@
 //! Spin's cron trigger. Expressions are parsed by `croner`, as in Spin's plugin; the syntax of CronJobs has no seconds
 //! and combines the two day fields differently.
 
-use std::cmp::Ordering;
 use std::time::Duration;
 
-use croner::errors::CronError;
+use croner::Cron;
 use croner::parser::{CronParser, Seconds};
-use croner::{CivilDate, CivilDateTime, CivilTime, Cron, CronDateTime, Resolution, Weekday};
 use dhow_host::{Notes, Wasi};
 use dhow_tasks::now;
 use dhow_types::Time;
 use dhow_types::clocks::{Runs, SCHEDULE_CHECK_MS};
-use jiff::civil::DateTime;
+use jiff::Timestamp;
 use jiff::tz::Offset;
-use jiff::{SignedDuration, Timestamp};
 use tokio::sync::mpsc;
 use wasmtime::component::{ComponentType, Lift, Lower};
 
@@ -98,43 +95,9 @@ fn parse(expression: &str) -> Result<Cron, String> {
 }
 
 fn next(cron: &Cron, after: Time) -> Option<Time> {
-    let after = Utc(Offset::UTC.to_datetime(Timestamp::from_second(after.as_ms().div_euclid(1000)).ok()?));
-    let found = Offset::UTC.to_timestamp(cron.find_next_occurrence(&after, false).ok()?.0).ok()?;
+    let after = Offset::UTC.to_datetime(Timestamp::from_second(after.as_ms().div_euclid(1000)).ok()?);
+    let found = Offset::UTC.to_timestamp(cron.find_next_occurrence(&after, false).ok()?).ok()?;
     Some(Time::from_ms(found.as_millisecond()))
-}
-
-/// A time for `croner`, whose own support is for another version of `jiff`.
-#[derive(Clone)]
-struct Utc(DateTime);
-
-impl CronDateTime for Utc {
-    fn to_civil(&self) -> CivilDateTime {
-        let Self(at) = self;
-        CivilDateTime::new(
-            CivilDate::from_parts_unchecked(at.year().into(), at.month() as u32, at.day() as u32),
-            CivilTime::from_parts_unchecked(at.hour() as u32, at.minute() as u32, at.second() as u32),
-        )
-    }
-
-    fn civil_weekday(&self) -> Weekday {
-        Weekday::from_days_from_sunday(self.0.weekday().to_sunday_zero_offset() as u32)
-    }
-
-    fn resolve_civil(&self, at: CivilDateTime) -> Result<Resolution<Self>, CronError> {
-        let year = at.year().try_into().map_err(|_| CronError::InvalidDate)?;
-        let [month, day, hour, minute, second] =
-            [at.month(), at.day(), at.hour(), at.minute(), at.second()].map(|field| field as i8);
-        let at = DateTime::new(year, month, day, hour, minute, second, 0).map_err(|_| CronError::InvalidDate)?;
-        Ok(Resolution::Single(Self(at)))
-    }
-
-    fn checked_add_seconds(&self, seconds: i64) -> Option<Self> {
-        self.0.checked_add(SignedDuration::from_secs(seconds)).ok().map(Self)
-    }
-
-    fn cmp_instant(&self, other: &Self) -> Ordering {
-        self.0.cmp(&other.0)
-    }
 }
 
 #[cfg(test)]

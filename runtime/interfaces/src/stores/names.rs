@@ -53,7 +53,7 @@ pub(crate) fn file_name(name: &str) -> String {
 
 /// Returns the file name that stands for a long name.
 pub(crate) fn hashed(name: &str) -> String {
-    format!("{HASHED}{:x}", Sha256::digest(name))
+    format!("{HASHED}{}", hex::encode(Sha256::digest(name)))
 }
 
 /// Returns the file that holds the name of `file`, if that is hashed.

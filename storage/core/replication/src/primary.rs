@@ -282,7 +282,7 @@ impl Primary {
     fn plan_in_sync(&self, record: &Record) -> BTreeSet<NodeName> {
         let is_current = |peer: &Peer| peer.acked().is_some() && peer.acked() >= self.confirmed;
         let is_awaited = |node: &NodeName, peer: &Peer| {
-            let start = Some(self.since).filter(|_| record.lost.as_ref() != Some(node));
+            let start = (record.lost.as_ref() != Some(node)).then_some(self.since);
             let heard = peer.heard.or(start).max(peer.compared);
             record.in_sync.contains(node)
                 && (is_recent(heard, SILENCE_MS, self.now) || (heard.is_some() && self.is_in_doubt(peer)))

@@ -80,10 +80,8 @@ pub(crate) async fn run(args: Args, global: &Global) -> anyhow::Result<()> {
     check_cluster(&session, &args).await?;
     // Each run holds a shared lock on the data directory, so that none stops the cluster under another.
     let users = paths::data_dir().ok().and_then(|path| File::open(path).ok()).filter(|it| it.try_lock_shared().is_ok());
-    let id = format!(
-        "{:.12}",
-        format!("{:x}", Sha256::digest(format!("{}\n{}", project.root.display(), session.namespace)))
-    );
+    let id =
+        format!("{:.12}", hex::encode(Sha256::digest(format!("{}\n{}", project.root.display(), session.namespace))));
     let host_ports = HostPorts::new(global, &session.namespace, format!("dev-{id}"));
     let mut owned = Owned::new(session.clone(), Development { project: id, keeps_volumes: args.keep_volumes }).await?;
     let banner =

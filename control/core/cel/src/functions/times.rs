@@ -3,7 +3,7 @@
 use super::Row;
 use crate::value::Value;
 use crate::{Error, no_overload};
-use jiff::Zoned;
+use jiff::ZonedDateTime;
 
 const OF_MOMENTS: &[&str] = &[".timestamp -> int", ".timestamp, string -> int"];
 const OF_BOTH: &[&str] = &[".timestamp -> int", ".timestamp, string -> int", ".duration -> int"];
@@ -22,7 +22,7 @@ pub(super) const ROWS: &[Row] = &[
 ];
 
 /// A part of a moment in a zone, or how many units of so many nanoseconds a duration has.
-fn part<'a>(args: &[Value<'a>], of: fn(&Zoned) -> i64, unit: Option<i64>) -> Result<Value<'a>, Error> {
+fn part<'a>(args: &[Value<'a>], of: fn(&ZonedDateTime) -> i64, unit: Option<i64>) -> Result<Value<'a>, Error> {
     match (args, unit) {
         ([Value::Timestamp(moment)], _) => Ok(Value::Int(of(&moment.in_zone(None)?))),
         ([Value::Timestamp(moment), Value::String(zone)], _) => Ok(Value::Int(of(&moment.in_zone(Some(zone))?))),

@@ -2,7 +2,7 @@
 
 use crate::{Error, failed};
 use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
-use jiff::{SignedDuration, Timestamp, Zoned};
+use jiff::{SignedDuration, Timestamp, ZonedDateTime};
 use std::fmt;
 
 /// A moment between the years 1 and 9999.
@@ -22,7 +22,7 @@ impl Moment {
         if let Ok(day) = text.parse::<jiff::civil::Date>()
             && text.len() == 10
         {
-            return Some(Moment { at: day.to_zoned(TimeZone::UTC).ok()?.timestamp(), offset: 0 });
+            return Some(Moment { at: day.to_zoned_datetime(TimeZone::UTC).ok()?.timestamp(), offset: 0 });
         }
         let bytes = text.as_bytes();
         let is_digit = |at: usize| text.as_bytes().get(at).is_some_and(u8::is_ascii_digit);
@@ -60,7 +60,7 @@ impl Moment {
     }
 
     /// The date and time in a zone: a name, or `+02:00`.
-    pub(crate) fn in_zone(self, zone: Option<&str>) -> Result<Zoned, Error> {
+    pub(crate) fn in_zone(self, zone: Option<&str>) -> Result<ZonedDateTime, Error> {
         let zone = match zone {
             None | Some("" | "UTC") => TimeZone::UTC,
             Some(zone) => match zone.split_once(':') {
@@ -80,7 +80,7 @@ impl Moment {
                 }
             },
         };
-        Ok(self.at.to_zoned(zone))
+        Ok(self.at.to_zoned_datetime(zone))
     }
 }
 

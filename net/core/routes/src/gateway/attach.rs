@@ -23,7 +23,7 @@ impl Gateways {
     pub fn claims(&self) -> Vec<HostClaim> {
         let mut claims = Vec::new();
         for (one, gateway) in self.members() {
-            let gateway = Some(gateway.name.namespace.clone()).filter(|_| one.kind == ParentKind::ListenerSet);
+            let gateway = (one.kind == ParentKind::ListenerSet).then(|| gateway.name.namespace.clone());
             let claim = |host| HostClaim { gateway: gateway.clone(), ..one.claimant.claim(host) };
             claims.extend(one.listeners.iter().map(|listener| claim(&listener.host)));
         }
@@ -135,7 +135,7 @@ impl<'a> Resolver<'a> {
             siblings: served.siblings.clone(),
         });
         let terminates_tls = listener.protocol == Some(ListenerProtocol::TlsTerminate);
-        let through = Some(member).filter(|_| route.kind.is_http() || terminates_tls);
+        let through = (route.kind.is_http() || terminates_tls).then_some(member);
         for mut rule in self.rules((route, parent), through) {
             (rule.policy.client_check, rule.policy.terminates_tls) = (served.client_check.clone(), terminates_tls);
             for (host, frontend) in hosts.iter().flat_map(|host| served.frontends.iter().map(move |at| (host, *at))) {

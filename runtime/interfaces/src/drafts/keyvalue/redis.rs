@@ -199,5 +199,5 @@ impl Operation {
 
 /// Redis keeps no versions, so the value's digest stands in for one.
 fn entry(value: Vec<u8>) -> Entry {
-    Entry { version: format!("{:x}", Sha256::digest(&value)), value }
+    Entry { version: hex::encode(Sha256::digest(&value)), value }
 }

@@ -105,7 +105,7 @@ impl Till {
     }
 
     fn fails_at(&self, defects: &Defects) -> Option<Time> {
-        Some(self.ready_at()? + self.content()?.delay_ms(defects)?).filter(|_| self.withheld_until.is_none())
+        self.withheld_until.is_none().then_some(self.ready_at()? + self.content()?.delay_ms(defects)?)
     }
 
     pub(super) fn heard(&self, now: Time) -> Time {

@@ -167,7 +167,7 @@ async fn check_images(client: &Client, wanted: &images::Pins) -> anyhow::Result<
 }
 
 fn hex_digest(bytes: &[u8]) -> String {
-    Sha256::digest(bytes).iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+    format!("sha256:{}", hex::encode(Sha256::digest(bytes)))
 }
 
 async fn write_config_map(

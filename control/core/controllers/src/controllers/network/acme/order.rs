@@ -210,12 +210,14 @@ impl Certified {
     /// `None` if the certificate was put there by somebody else.
     pub(super) fn read(secret: &Tree) -> Option<Self> {
         let said = |name| meta::annotation(secret, name);
+        if said(HASH) != Some(&certificate_hash(secret)) {
+            return None;
+        }
         Some(Self {
             directory: said(DIRECTORY)?.to_owned(),
             hosts: said(HOSTS)?.split(',').map(str::to_owned).collect(),
             renew: said(RENEW).and_then(|at| Time::parse(at).ok()).unwrap_or_default(),
         })
-        .filter(|_| said(HASH) == Some(&certificate_hash(secret)))
     }
 
     /// Whether it is from this authority and good for these hosts. That it is good for more does no harm until it is
