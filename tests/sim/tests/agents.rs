@@ -90,8 +90,12 @@ fn each_planted_bug_of_updates_is_detected_by_its_check() {
 const CHAIN_SEEDS: u64 = 300;
 /// The seeds that also run with edits.
 const EDITED_SEEDS: u64 = 40;
-/// A change has started on a till whose release is then abandoned: at the end of a hold, and after a restore.
-const EDITED_REGRESSIONS: [u64; 2] = [2_769, 3_150];
+const EDITED_REGRESSIONS: [u64; 3] = [
+    // A change has started on a till whose release is then abandoned: at the end of a hold, and after a restore.
+    2_769, 3_150,
+    // The only till with working settings fails with an abandoned release, and is off when the next one begins.
+    15_243,
+];
 
 #[test]
 fn good_releases_finish_unattended_and_bad_ones_are_contained() {

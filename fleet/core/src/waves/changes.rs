@@ -172,7 +172,8 @@ impl<'a> Round<'a> {
             false => member.clone(),
         });
         let rollout = Rollout { settings: &settings, members: &seen.collect::<Vec<Member<'_>>>(), ..*release };
-        let stored = std::mem::take(&mut self.status.record);
+        let mut stored = std::mem::take(&mut self.status.record);
+        self.prefer_broken(&mut stored, rollout.members);
         let Decision { mut status, orders, .. } = self.decide(&rollout, &stored);
         // A failure that an administrator has accepted must not halt the next revision on a node that it does not change.
         status.record.accepted.extend(stored.accepted.into_iter().filter(|name| unaffected.contains(name.as_str())));
@@ -186,6 +187,22 @@ impl<'a> Round<'a> {
         self.status = status;
         self.members = members;
         self.orders = orders;
+    }
+
+    /// Lets the ailing nodes that fail with an abandoned release replace a first wave that gives no evidence. Their
+    /// settings may be the only ones that work, and cannot show that before the next release.
+    fn prefer_broken(&self, record: &mut Record, members: &[Member<'_>]) {
+        if record.waves.is_empty() || record.has_spread() {
+            return;
+        }
+        for (member, seen) in members.iter().zip(self.fleet.seen) {
+            let is_ailing = member.is_outdated() && !member.problems.is_empty();
+            let is_abandoned = !record.completed.iter().any(|name| Some(name.as_str()) == seen.release);
+            let is_failing = seen.faults.is_some_and(|(health, _)| health != Health::Good);
+            if is_ailing && is_abandoned && is_failing && !record.preferred.contains(&member.wave_name()) {
+                record.preferred.push(member.wave_name());
+            }
+        }
     }
 
     /// Returns a node as the release sees it.

@@ -37,7 +37,7 @@ pub struct Record {
     /// The Sites of each wave that has begun.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub waves: Vec<Vec<String>>,
-    /// The first wave of an abandoned revision. These Sites may be broken, so they get the next one first.
+    /// The Sites that an abandoned revision may have broken, such as its first wave. They get the next one first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub preferred: Vec<String>,
     /// Since when the nodes that have the revision are healthy.

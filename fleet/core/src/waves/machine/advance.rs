@@ -207,13 +207,13 @@ fn not_undone(round: &mut Round<'_>) -> Stop {
 impl Round<'_> {
     /// Returns the Sites that join an unnamed first wave. One that cannot give evidence leaves it for a sound one.
     ///
-    /// Ailing Sites are only a last resort, and replace none: during a general outage, that would take in all.
+    /// Ailing Sites that are not preferred are only a last resort, and replace none: during a general outage, that
+    /// would take in all.
     fn choose_first_sites(&mut self) -> Vec<String> {
         let first = self.record.waves.first().cloned().unwrap_or_default();
         let room = self.rollout.settings.first_size.saturating_sub(first.len());
         if first.is_empty() {
-            let sites =
-                self.next_sites(room, |round, it| round.is_sound(it) || (round.is_preferred(it) && round.is_due(it)));
+            let sites = self.next_sites(room, Self::is_candidate);
             return if sites.is_empty() { self.next_sites(room, Self::is_due) } else { sites };
         }
         let is_spent = |site: &&String| {
@@ -223,7 +223,7 @@ impl Round<'_> {
                     .all(|it| !it.takes_part() || (!it.member.is_online && it.member.progress == Progress::Outdated))
         };
         let spent: Vec<&String> = first.iter().filter(is_spent).collect();
-        let sites = self.next_sites(room + spent.len(), Self::is_sound);
+        let sites = self.next_sites(room + spent.len(), Self::is_candidate);
         let replaced = &spent[..sites.len().saturating_sub(room)];
         self.record.waves[0].retain(|site| !replaced.contains(&site));
         sites
@@ -343,8 +343,9 @@ impl Round<'_> {
         }
     }
 
-    fn is_sound(&self, node: &Node<'_>) -> bool {
-        node.member.problems.is_empty() && self.is_due(node)
+    /// Returns whether a node brings its Site into an unnamed first wave.
+    fn is_candidate(&self, node: &Node<'_>) -> bool {
+        (node.member.problems.is_empty() || self.is_preferred(node)) && self.is_due(node)
     }
 
     fn is_preferred(&self, node: &Node<'_>) -> bool {
