@@ -211,7 +211,7 @@ function expandScript(step, outer, place) {
  */
 function takeSelectors(manager, words) {
   const found = [];
-  for (let at = 0; at < words.length && words[at] !== "--"; ) {
+  for (let at = 0; at < words.length && words[at] !== "--";) {
     if (SELECTORS.get(manager)?.test(words[at])) {
       const [, value] = words.splice(at, 1)[0].split(/=(.*)/s);
       found.push(value ?? words.splice(at, 1)[0] ?? "");

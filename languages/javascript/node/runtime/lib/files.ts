@@ -198,7 +198,7 @@ function write(
       : -1;
   if (fd === 1 || fd === 2) writeOutput(fd, bytes);
   else
-    for (let done = 0; done < bytes.length; ) {
+    for (let done = 0; done < bytes.length;) {
       const count = system.write(
         fd,
         bytes.subarray(done),

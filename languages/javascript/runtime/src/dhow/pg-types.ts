@@ -179,7 +179,7 @@ function elements(bytes: Bytes, read: (bytes: Bytes) => unknown): unknown[] {
     );
   const values: unknown[] = [];
   // The header of one dimension has five integers. Each element follows its length, which is -1 for NULL.
-  for (let at = 20; at < bytes.length; ) {
+  for (let at = 20; at < bytes.length;) {
     const length = data(bytes).getInt32(at);
     values.push(
       length < 0 ? null : read(bytes.subarray(at + 4, at + 4 + length)),

@@ -170,7 +170,7 @@ export class Sender {
 
   private async write(chunk: Uint8Array): Promise<boolean> {
     try {
-      for (let offset = 0; this.stream && offset < chunk.length; ) {
+      for (let offset = 0; this.stream && offset < chunk.length;) {
         const room = Number(this.stream.checkWrite());
         if (room === 0) await ready(this.stream);
         else this.stream.write(chunk.subarray(offset, offset + room));

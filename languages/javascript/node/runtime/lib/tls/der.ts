@@ -14,7 +14,7 @@ export type Element = { tag: number; whole: Buffer; content: Buffer };
 /** Returns the consecutive elements of some bytes. */
 export function elements(bytes: Buffer): Element[] {
   const found: Element[] = [];
-  for (let start = 0; start < bytes.length; ) {
+  for (let start = 0; start < bytes.length;) {
     const first = bytes.readUInt8(start + 1);
     const extra = first < 0x80 ? 0 : first - 0x80;
     const body = start + 2 + extra;

@@ -48,10 +48,7 @@ export class Chain {
   /** Follows the signatures from the leaf, as far as they lead. */
   path(): Certificate[] {
     const path = [this.leaf];
-    for (
-      let last = this.leaf;
-      path.length < DEPTH_MAX && !last.isSelfIssued;
-    ) {
+    for (let last = this.leaf; path.length < DEPTH_MAX && !last.isSelfIssued;) {
       const next = [...this.#trusted, ...this.#sent].find((it) =>
         last.isSignedBy(it),
       );
