@@ -68,7 +68,8 @@ impl StateFile {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             bytes => bytes?,
         };
-        let newest = bytes.as_chunks::<SLOT_BYTES>().0.iter().filter_map(decode).max_by_key(|slot| slot.number);
+        let newest =
+            bytes.as_chunks::<SLOT_BYTES>().0.iter().filter_map(|slot| decode(slot)).max_by_key(|slot| slot.number);
         if let Some(Slot { format, .. }) = newest.as_ref().filter(|slot| slot.format != FORMAT) {
             return Err(io::Error::other(format!("the volume's state has format {format}; upgrade this node")));
         }
