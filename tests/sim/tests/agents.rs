@@ -90,12 +90,12 @@ fn each_planted_bug_of_updates_is_detected_by_its_check() {
 const CHAIN_SEEDS: u64 = 300;
 /// The seeds that also run with edits.
 const EDITED_SEEDS: u64 = 40;
-const EDITED_REGRESSIONS: [u64; 3] = [
-    // A change has started on a till whose release is then abandoned: at the end of a hold, and after a restore.
-    2_769, 3_150,
-    // The only till with working settings fails with an abandoned release, and is off when the next one begins.
-    15_243,
-];
+/// Seeds in which a release is abandoned:
+///
+/// - 2769 and 3150: a change has started on its till, at the end of a hold and after a restore.
+/// - 15243: it has broken the only till with working settings, which is off when the next release begins.
+/// - 26417: a restore has taken back its completion.
+const EDITED_REGRESSIONS: [u64; 4] = [2_769, 3_150, 15_243, 26_417];
 
 #[test]
 fn good_releases_finish_unattended_and_bad_ones_are_contained() {

@@ -278,7 +278,10 @@ impl Shops {
                 }
             }
             Event::Attend => _ = self.store.approve(),
-            Event::Backup => self.backup = Some((self.store.clone(), self.tills.clone())),
+            Event::Backup => {
+                self.backup = Some((self.store.clone(), self.tills.clone()));
+                self.checks.back_up();
+            }
             Event::Restore => self.restore(),
         }
     }

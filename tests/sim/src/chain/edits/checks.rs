@@ -22,6 +22,8 @@ pub(super) struct Checks {
     is_restored: bool,
     /// The numbers of the releases that have completed.
     completed: BTreeSet<u32>,
+    /// Those that had completed at the backup. A restore takes back the completion of the others.
+    backed_up: BTreeSet<u32>,
     /// The last Pod of each till, with the time of its creation.
     pods: BTreeMap<String, (Content, Time)>,
     /// The tills that have been replaced during this release.
@@ -50,8 +52,13 @@ impl Checks {
         self.undone_at = Some(now);
     }
 
+    pub(super) fn back_up(&mut self) {
+        self.backed_up.clone_from(&self.completed);
+    }
+
     pub(super) fn restore(&mut self, now: Time) {
         self.undo(now);
+        self.completed.clone_from(&self.backed_up);
         self.is_restored = true;
         self.edits.clear();
         self.pods.clear();
