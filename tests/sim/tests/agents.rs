@@ -95,7 +95,9 @@ const EDITED_SEEDS: u64 = 40;
 /// - 2769 and 3150: a change has started on its till, at the end of a hold and after a restore.
 /// - 15243: it has broken the only till with working settings, which is off when the next release begins.
 /// - 26417: a restore has taken back its completion.
-const EDITED_REGRESSIONS: [u64; 4] = [2_769, 3_150, 15_243, 26_417];
+///
+/// In 27402, bad settings are in their pause at the backup.
+const EDITED_REGRESSIONS: [u64; 5] = [2_769, 3_150, 15_243, 26_417, 27_402];
 
 #[test]
 fn good_releases_finish_unattended_and_bad_ones_are_contained() {

@@ -6,6 +6,7 @@ use serde_json::json;
 
 use super::changes::attempt_name;
 use super::config::template_of;
+use super::record::UNTIMED;
 use super::settings::{SETTINGS_APPROVED, SETTINGS_RESUMED, SETTINGS_UNDONE};
 use super::{APPROVED, PAUSED, Phase, RECORD_CONDITION, RESTORED, RESUMED, Record, Status, UNDONE};
 
@@ -161,6 +162,8 @@ pub fn restored(object: &Tree, now: Time) -> Option<Tree> {
         let is_unfinished = |status: &Status| status.phase != Phase::Complete;
         let mut status = status.filter(|status| is_unfinished(status) || status.changes.values().any(is_unfinished))?;
         status.changes.clear();
+        // Settings may have failed since the backup, so their pause begins again.
+        status.devices.values_mut().flat_map(|device| &mut device.unproven).for_each(|since| *since = UNTIMED);
         // Nodes outside the waves need a stable template.
         status.record = Record { completed: status.record.completed.clone(), ..status.record.restored(now) };
         let conditions = meta::at_mut(&mut changed, "status.conditions")?.as_array_mut()?;

@@ -76,6 +76,8 @@ impl Store {
         let record = &mut self.status.record;
         *record = Record { completed: record.completed.clone(), ..record.restored(now) };
         self.status.changes.clear();
+        let pauses = self.status.devices.values_mut().flat_map(|device| &mut device.unproven);
+        pauses.for_each(|since| *since = Time::default());
         self.controls = Controls { paused: true, ..Controls::default() };
     }
 
