@@ -90,14 +90,14 @@ fn each_planted_bug_of_updates_is_detected_by_its_check() {
 const CHAIN_SEEDS: u64 = 300;
 /// The seeds that also run with edits.
 const EDITED_SEEDS: u64 = 40;
-/// Seeds in which a release is abandoned:
+/// Seeds with rare sequences:
 ///
-/// - 2769 and 3150: a change has started on its till, at the end of a hold and after a restore.
-/// - 15243: it has broken the only till with working settings, which is off when the next release begins.
-/// - 26417: a restore has taken back its completion.
-///
-/// In 27402, bad settings are in their pause at the backup.
-const EDITED_REGRESSIONS: [u64; 5] = [2_769, 3_150, 15_243, 26_417, 27_402];
+/// - 2769 and 3150: a change has started on a till whose release is then abandoned, after a hold and after a restore.
+/// - 15243: an abandoned release has broken the only till with working settings, which is off when the next one begins.
+/// - 26417: a restore takes back the completion of a release.
+/// - 27402: bad settings are in their pause at the backup.
+/// - 28417: an undo replaces the Pod of a till that is on trial for a change.
+const EDITED_REGRESSIONS: [u64; 6] = [2_769, 3_150, 15_243, 26_417, 27_402, 28_417];
 
 #[test]
 fn good_releases_finish_unattended_and_bad_ones_are_contained() {

@@ -106,8 +106,14 @@ impl<'a> Round<'a> {
         status.changes = changes.map(|(number, change)| (*number, change.clone())).collect();
         for (id, (member, seen)) in fleet.release.members.iter().zip(fleet.seen).enumerate() {
             let Some(mut device) = stored.devices.get(member.name).cloned() else { continue };
-            let is_taken = stored.record.started.contains_key(member.name) && member.progress != Progress::Outdated;
-            device.observe(seen, fleet.ledger, is_taken || member.progress == Progress::Exempt);
+            // A trial outlasts an undo and the loss of the Pod. Its change would otherwise try another first Site.
+            let change = device.change().and_then(|number| status.changes.get(&number));
+            let is_on_trial = change.is_some_and(|change| change.record.is_on_trial(member.name));
+            let seen = Seen { has_last: seen.has_last || is_on_trial, ..*seen };
+            let is_taken = stored.record.started.contains_key(member.name)
+                && member.progress != Progress::Outdated
+                && !(is_on_trial && stored.record.returns(member));
+            device.observe(&seen, fleet.ledger, is_taken || member.progress == Progress::Exempt);
             if let Some(since) = device.unproven {
                 let is_healthy = member.is_online && (fleet.judge)(id, &Record::default()) == Progress::Updated;
                 let since = if since == UNTIMED && is_healthy { now } else { since };
