@@ -415,7 +415,10 @@ impl<'a> Round<'a> {
         let device = self.status.devices.get(member.name);
         let is_holding = |(number, status): (&u64, &Status)| {
             let is_suspect = device.and_then(|device| device.suspect(seen)) == Some(*number);
-            let is_returning = status.record.is_unwatched(member.name) && !status.record.has_waiver(member.name);
+            // A skipped node does not resume its pause by itself, and may need the release for that.
+            let is_returning = status.record.is_unwatched(member.name)
+                && !status.record.has_waiver(member.name)
+                && !matches!((self.fleet.judge)(id, &status.record), Progress::Skipped(_));
             has_begun(status, member.name)
                 || (is_suspect && (is_returning || is_watching(&status.record, member, &self.fleet.release)))
         };
