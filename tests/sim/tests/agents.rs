@@ -98,7 +98,8 @@ const EDITED_SEEDS: u64 = 40;
 /// - 27402: bad settings are in their pause at the backup.
 /// - 28417: an undo replaces the Pod of a till that is on trial for a change.
 /// - 55514: a till that keeps its Pod from before a restore is in the first wave of a halted change.
-const EDITED_REGRESSIONS: [u64; 7] = [2_769, 3_150, 15_243, 26_417, 27_402, 28_417, 55_514];
+/// - 57346: a till with bad settings has failed with a release, and has left it before the undo.
+const EDITED_REGRESSIONS: [u64; 8] = [2_769, 3_150, 15_243, 26_417, 27_402, 28_417, 55_514, 57_346];
 
 #[test]
 fn good_releases_finish_unattended_and_bad_ones_are_contained() {

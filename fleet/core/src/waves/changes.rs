@@ -167,7 +167,9 @@ impl<'a> Round<'a> {
     fn plan_release(&mut self) {
         let Fleet { release, unaffected, .. } = self.fleet;
         let mut settings = release.settings.clone();
-        let mut members: Vec<Member<'a>> = (0..release.members.len()).map(|id| self.for_release(id)).collect();
+        // The stored record may be that of another release, whose verdicts say nothing about this one.
+        let record = self.status.record.follow(release, self.now);
+        let mut members: Vec<Member<'a>> = (0..release.members.len()).map(|id| self.for_release(id, &record)).collect();
         if !unaffected.is_empty() {
             pods::narrow(&mut members, &mut settings, unaffected);
         }
@@ -212,10 +214,9 @@ impl<'a> Round<'a> {
     }
 
     /// Returns a node as the release sees it.
-    fn for_release(&self, id: usize) -> Member<'a> {
+    fn for_release(&self, id: usize, record: &Record) -> Member<'a> {
         let mut member = self.fleet.release.members[id].clone();
         let seen = &self.fleet.seen[id];
-        let record = &self.status.record;
         let device = self.status.devices.get(member.name);
         let offer = device.and_then(|it| it.offer.as_ref()).filter(|_| seen.replacement == Replacement::Begun);
         let release = offer.map(|offer| offer.release.as_str()).or(seen.release);
