@@ -190,7 +190,9 @@ async fn obtain(
     if let Some(fault) = fault {
         return Err(fault_of_hosts(&mut ordered).await.unwrap_or(fault));
     }
-    let key = ordered.finalize().await?;
+    let names = order.hosts.iter().cloned().collect();
+    let (key, request) = dhow_pki::new_host_csr(names).map_err(|error| OrderError(Chain(&error).to_string()))?;
+    ordered.finalize_csr(&request).await?;
     let chain = ordered.poll_certificate(&PATIENCE).await?;
     let facts = dhow_pki::certificate_info_pem(&chain).map_err(|error| OrderError(Chain(&error).to_string()))?;
     let life_ms = facts.not_after.ms_since(facts.not_before);

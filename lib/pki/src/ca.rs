@@ -71,7 +71,7 @@ impl Ca {
     /// Makes a new authority that is valid for ten years from `now`.
     pub fn create(common_name: &str, now: Time) -> Result<Self, PkiError> {
         let subject = Subject { common_name: common_name.to_owned(), organizations: Vec::new() };
-        let key = KeyPair::generate()?;
+        let key = generate_key()?;
         let cert = ca_params(&subject, now)?.self_signed(&key)?;
         Self::load(&cert.pem(), &key.serialize_pem())
     }
@@ -197,7 +197,21 @@ impl Ca {
 
 /// A new private key, PEM.
 pub fn new_key() -> Result<String, PkiError> {
-    Ok(KeyPair::generate()?.serialize_pem())
+    Ok(generate_key()?.serialize_pem())
+}
+
+/// Returns a new private key as PEM, and a certificate request for these hosts as DER.
+pub fn new_host_csr(hosts: Vec<String>) -> Result<(String, Vec<u8>), PkiError> {
+    let key = generate_key()?;
+    let mut params = CertificateParams::new(hosts)?;
+    params.distinguished_name = DistinguishedName::new();
+    let request = params.serialize_request(&key)?;
+    Ok((key.serialize_pem(), request.der().to_vec()))
+}
+
+/// Tokens and signatures of code need P-256, whatever rcgen's default is.
+fn generate_key() -> Result<KeyPair, rcgen::Error> {
+    KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 
 /// A new private key and a certificate signing request for it: `(request PEM, key PEM)`.

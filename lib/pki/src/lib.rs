@@ -27,7 +27,7 @@ pub mod token;
 pub use bundle::{BUNDLE_ANNOTATION, bundle_id, is_issued_by, is_issued_by_pem};
 pub use ca::{
     CLOCK_SKEW_MS, Ca, CertificateInfo, Identity, San, Subject, Usage, certificate_info, certificate_info_pem,
-    certificate_sha256_hex, csr_for, csr_in_group, dns_names_of, new_csr, new_key, subject_of,
+    certificate_sha256_hex, csr_for, csr_in_group, dns_names_of, new_csr, new_host_csr, new_key, subject_of,
 };
 pub use code::{CodeStatement, verify_code};
 pub use description::description_of;

@@ -65,9 +65,11 @@ impl Key {
 
     /// A key that nobody vouches for, for hosts without one.
     pub(crate) fn unknown() -> Option<Self> {
-        let made = rcgen::generate_simple_self_signed(vec!["ingress.dhow.invalid".to_owned()]).ok()?;
-        let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(made.signing_key.serialize_der()));
-        let key = CertifiedKey::from_der(vec![made.cert.der().clone()], key, &PROVIDER).ok()?;
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
+        let params = rcgen::CertificateParams::new(["ingress.dhow.invalid".to_owned()]).ok()?;
+        let certificate = params.self_signed(&pair).ok()?;
+        let key = PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(pair.serialize_der()));
+        let key = CertifiedKey::from_der(vec![certificate.der().clone()], key, &PROVIDER).ok()?;
         Some(Self(Arc::new(key)))
     }
 }
