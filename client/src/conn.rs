@@ -280,7 +280,7 @@ impl Client {
             .header(header::ACCEPT, accept)
             .header(header::USER_AGENT, concat!("dhow/", env!("CARGO_PKG_VERSION")));
         if let Some(token) = self.token() {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+            request = request.header(header::AUTHORIZATION, format!("Bearer {token}").into_bytes());
         }
         let bytes = match body {
             None => Bytes::new(),

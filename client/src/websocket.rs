@@ -77,7 +77,7 @@ impl Client {
             .header(header::SEC_WEBSOCKET_KEY, &key)
             .header(header::SEC_WEBSOCKET_PROTOCOL, protocol);
         if let Some(token) = self.token() {
-            request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
+            request = request.header(header::AUTHORIZATION, format!("Bearer {token}").into_bytes());
         }
         let mut request = request.body(Empty::<Bytes>::new())?;
         let note_status = self.sign(request.headers_mut());

@@ -97,7 +97,7 @@ impl Renewing {
 /// Returns the `Authorization` for a token, unless it is empty or has characters that no header may have.
 pub(super) fn bearer(token: &str) -> Option<HeaderValue> {
     let token = Some(token.trim()).filter(|token| !token.is_empty())?;
-    let mut value = HeaderValue::try_from(format!("Bearer {token}")).ok()?;
+    let mut value = HeaderValue::from_bytes(format!("Bearer {token}").as_bytes()).ok()?;
     value.set_sensitive(true);
     Some(value)
 }

@@ -155,7 +155,7 @@ fn impersonation(user: &User) -> Result<HeaderMap, String> {
     }
     let header = |(field, value): (String, &str)| {
         let name = HeaderName::try_from(format!("impersonate-{field}")).ok();
-        name.zip(HeaderValue::from_str(value).ok())
+        name.zip(HeaderValue::from_bytes(value.as_bytes()).ok())
             .ok_or_else(|| format!("the {field} to impersonate has invalid characters"))
     };
     fields.into_iter().map(header).collect()

@@ -145,7 +145,7 @@ pub(crate) fn take_password_as_token(headers: &mut HeaderMap) {
         let (scheme, encoded) = headers.get(AUTHORIZATION)?.to_str().ok()?.trim().split_once(' ')?;
         let decoded = STANDARD.decode(encoded).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
         let password = std::str::from_utf8(&decoded).ok()?.split_once(':')?.1.trim();
-        HeaderValue::from_str(&format!("Bearer {password}")).ok().filter(|_| !password.is_empty())
+        HeaderValue::from_bytes(format!("Bearer {password}").as_bytes()).ok().filter(|_| !password.is_empty())
     };
     if let Some(mut value) = bearer() {
         value.set_sensitive(true);

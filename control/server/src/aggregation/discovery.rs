@@ -137,7 +137,7 @@ pub(super) async fn call(
         let uri = proxy::address(remote, &uri).map_err(|error| error.message)?;
         let mut request = Request::builder().method(method).uri(uri).header(ACCEPT, "application/json");
         for (name, value) in user_headers(&User::system("kube-aggregator")) {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         let request = request.body(link::body(Empty::new())).map_err(|error| error.to_string())?;
         let answer = link::send(aggregation, remote, request, false).await?;

@@ -64,7 +64,9 @@ fn headers(asked: &HeaderMap, user: &User, is_upgrade: bool) -> HeaderMap {
         headers.remove(name);
     }
     for (name, value) in user_headers(user) {
-        if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(&value)) {
+        if let (Ok(name), Ok(value)) =
+            (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_bytes(value.as_bytes()))
+        {
             headers.append(name, value);
         }
     }

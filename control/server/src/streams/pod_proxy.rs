@@ -86,7 +86,7 @@ fn split(path: &str) -> (&str, Option<&str>) {
 fn to_directory(uri: &Uri) -> ApiResponse {
     let mut answer = response::text(301, "");
     let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-    if let Ok(location) = HeaderValue::from_str(&format!("{}/{query}", uri.path())) {
+    if let Ok(location) = HeaderValue::from_bytes(format!("{}/{query}", uri.path()).as_bytes()) {
         answer.headers_mut().insert(LOCATION, location);
     }
     answer
@@ -157,7 +157,7 @@ fn passed_on(headers: &HeaderMap, host: &str, path: &str, is_upgrade: bool) -> H
     // Links are rewritten in pages that are not compressed.
     passed.remove(ACCEPT_ENCODING);
     for (name, value) in [(HOST, host), (HeaderName::from_static("x-forwarded-uri"), path)] {
-        if let Ok(value) = HeaderValue::from_str(value) {
+        if let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) {
             passed.insert(name, value);
         }
     }
@@ -230,7 +230,7 @@ async fn respond(
     let is_page = text(CONTENT_TYPE).split(';').next().is_some_and(|media| media.trim() == "text/html");
     if let Some(location) = headers.get_mut(LOCATION)
         && let Ok(through) =
-            HeaderValue::from_str(&with_prefix(&String::from_utf8_lossy(location.as_bytes()), prefix, host))
+            HeaderValue::from_bytes(with_prefix(&String::from_utf8_lossy(location.as_bytes()), prefix, host).as_bytes())
     {
         *location = through;
     } else if is_page && text(CONTENT_ENCODING).is_empty() && text(CONTENT_LENGTH) != "0" {

@@ -173,7 +173,7 @@ impl Annotations {
             }
             "whitelist-source-range" | "allowlist-source-range" => return ranges(value, &mut policy.allow),
             "denylist-source-range" => return ranges(value, &mut policy.deny),
-            "upstream-vhost" => match HeaderValue::from_str(value) {
+            "upstream-vhost" => match HeaderValue::from_bytes(value.as_bytes()) {
                 Ok(host) => policy.host = Some(host),
                 Err(_) => return Some(false),
             },
@@ -450,7 +450,7 @@ fn default_cors() -> Cors {
 }
 
 fn take_cors(cors: &mut Cors, name: &str, value: &str) -> Option<bool> {
-    let is_header = HeaderValue::from_str(value).is_ok();
+    let is_header = HeaderValue::from_bytes(value.as_bytes()).is_ok();
     match name {
         "allow-origin" if value.is_empty() => {}
         "allow-origin" => {
@@ -528,7 +528,7 @@ pub(crate) fn ranges(value: &str, into: &mut Vec<Cidr>) -> Option<bool> {
 }
 
 fn edit(edits: &mut HeaderEdits, name: &'static str, value: &str) -> Option<bool> {
-    let Ok(value) = HeaderValue::from_str(value) else { return Some(false) };
+    let Ok(value) = HeaderValue::from_bytes(value.as_bytes()) else { return Some(false) };
     if value.as_bytes() != b"" {
         edits.set.push((header::HeaderName::from_static(name), value));
     }

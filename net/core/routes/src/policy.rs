@@ -133,7 +133,7 @@ impl Cors {
         let found = self.origins.iter().find(|own| covers(own))?;
         let names_any = self.credentials && self.dialect == CorsDialect::GatewayApi;
         let shown = if found == "*" && !names_any { "*" } else { origin };
-        HeaderValue::from_str(shown).ok()
+        HeaderValue::from_bytes(shown.as_bytes()).ok()
     }
 }
 

@@ -95,7 +95,7 @@ impl Check<'_> {
         {
             return None;
         }
-        let value = |template: &str| HeaderValue::try_from(self.expand(template)).ok();
+        let value = |template: &str| HeaderValue::from_bytes(self.expand(template).as_bytes()).ok();
         let mut request = Request::new(RequestBody::empty());
         *request.method_mut() = self.auth.method.clone();
         *request.uri_mut() = PathAndQuery::try_from(self.expand(&self.auth.target)).ok()?.into();

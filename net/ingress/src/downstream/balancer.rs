@@ -143,8 +143,9 @@ mod tests {
             (&[("proto", "https, http")], "10.0.0.1 80 false"),
             (&[("proto", "https"), ("port", "8443")], "10.0.0.1 8443 true"),
         ] {
-            let line =
-                |(name, value): &(&str, &str)| (format!("x-forwarded-{name}").parse().unwrap(), value.parse().unwrap());
+            let line = |(name, value): &(&str, &str)| {
+                (format!("x-forwarded-{name}").parse().unwrap(), value.as_bytes().try_into().unwrap())
+            };
             let found = balancer.forwarded(&lines.iter().map(line).collect(), &["10.0.0.0/8".parse().unwrap()]);
             assert_eq!(format!("{} {} {}", found.addr.ip(), found.port, found.is_tls), expected, "{lines:?}");
         }

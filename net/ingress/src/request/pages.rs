@@ -23,7 +23,7 @@ pub(crate) fn challenge(answer: &str) -> Response<ResponseBody> {
 /// Asks for a password.
 pub(crate) fn unauthorized(realm: &str) -> Response<ResponseBody> {
     let mut response = error(StatusCode::UNAUTHORIZED, "authentication required\n");
-    if let Ok(value) = HeaderValue::from_str(&format!("Basic realm=\"{realm}\"")) {
+    if let Ok(value) = HeaderValue::from_bytes(format!("Basic realm=\"{realm}\"").as_bytes()) {
         response.headers_mut().insert(header::WWW_AUTHENTICATE, value);
     }
     response
@@ -33,7 +33,7 @@ pub(crate) fn unauthorized(realm: &str) -> Response<ResponseBody> {
 pub(crate) fn moved(status: StatusCode, location: &str) -> Response<ResponseBody> {
     let mut response = Response::new(ResponseBody::Own(None));
     *response.status_mut() = status;
-    match HeaderValue::from_str(location) {
+    match HeaderValue::from_bytes(location.as_bytes()) {
         Ok(location) => drop(response.headers_mut().insert(header::LOCATION, location)),
         Err(_) => *response.status_mut() = StatusCode::BAD_REQUEST,
     }
@@ -74,7 +74,7 @@ pub(crate) fn shown_port(scheme: &str, port: u16) -> String {
 /// Tells a browser what a script of another site may do.
 pub(crate) fn add_cors_headers(cors: &Cors, origin: HeaderValue, headers: &mut HeaderMap) {
     let mut set = |name: header::HeaderName, text: &str| {
-        if let (false, Ok(value)) = (text.is_empty(), HeaderValue::from_str(text)) {
+        if let (false, Ok(value)) = (text.is_empty(), HeaderValue::from_bytes(text.as_bytes())) {
             headers.insert(name, value);
         }
     };
@@ -99,7 +99,7 @@ pub(crate) fn preflight(cors: &Cors, origin: Option<HeaderValue>, asked: &Header
         (header::ACCESS_CONTROL_ALLOW_HEADERS, &cors.headers),
         (header::ACCESS_CONTROL_MAX_AGE, &cors.max_age.to_string()),
     ] {
-        if let (false, Ok(value)) = (text.is_empty(), HeaderValue::from_str(text)) {
+        if let (false, Ok(value)) = (text.is_empty(), HeaderValue::from_bytes(text.as_bytes())) {
             headers.insert(name, value);
         }
     }

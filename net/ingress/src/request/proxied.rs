@@ -150,7 +150,8 @@ impl ProxiedRequest<'_> {
     /// Has the client come back to its endpoint, if the route asks for that.
     fn mark(&self, mark: &str, headers: &mut HeaderMap) {
         if let Some(affinity) = self.rule.affinity.as_ref().filter(|_| self.mark.as_deref() != Some(mark))
-            && let Ok(cookie) = HeaderValue::try_from(format!("{}={mark}; {}", affinity.cookie, affinity.attributes))
+            && let Ok(cookie) =
+                HeaderValue::from_bytes(format!("{}={mark}; {}", affinity.cookie, affinity.attributes).as_bytes())
         {
             headers.append(header::SET_COOKIE, cookie);
         }

@@ -150,7 +150,7 @@ impl Verifier {
         let pem = certificate.filter(|_| self.check.passes_certificate).map(|der| dhow_pki::certificate_pem(der));
         let pem = pem.map(|pem| pem.replace('\r', "").replace('\n', "%0A").replace(' ', "%20"));
         let pem = pem.map(|pem| pem.replace('+', "%2B").replace('/', "%2F").replace('=', "%3D"));
-        [Some(result), subject, issuer, pem].map(|text| HeaderValue::try_from(text?).ok())
+        [Some(result), subject, issuer, pem].map(|text| HeaderValue::from_bytes(text?.as_bytes()).ok())
     }
 }
 

@@ -121,7 +121,7 @@ impl Routes {
         };
         let scheme = super::scheme::of(request);
         let url = format!("{scheme}://{host}{}", request.uri().path_and_query().map_or(path, |path| path.as_str()));
-        let value = |text: String| HeaderValue::try_from(text).unwrap_or(HeaderValue::from_static(""));
+        let value = |text: String| HeaderValue::from_bytes(text.as_bytes()).unwrap_or(HeaderValue::from_static(""));
         let told = [
             ("spin-path-info", value(rest.to_owned())),
             ("spin-full-url", value(url)),

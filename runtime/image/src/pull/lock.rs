@@ -346,7 +346,7 @@ fn static_response(config: &Value) -> Result<StaticResponse, String> {
         return Err(invalid(format!("{status} is not the status code of a response")));
     }
     for (name, value) in &headers {
-        if HeaderName::try_from(name).is_err() || HeaderValue::try_from(value).is_err() {
+        if HeaderName::try_from(name).is_err() || HeaderValue::from_bytes(value.as_bytes()).is_err() {
             return Err(invalid(format!("the header `{}` is malformed", name.escape_debug())));
         }
     }

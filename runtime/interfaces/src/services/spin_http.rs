@@ -106,7 +106,8 @@ fn from_pairs(pairs: Headers) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (name, value) in pairs {
         let name = HeaderName::try_from(name).map_err(|_| "a header has an invalid name".to_owned())?;
-        let value = HeaderValue::try_from(value).map_err(|_| format!("the header `{name}` has an invalid value"))?;
+        let value = HeaderValue::from_bytes(value.as_bytes())
+            .map_err(|_| format!("the header `{name}` has an invalid value"))?;
         headers.append(name, value);
     }
     for name in wasmtime_wasi_http::DEFAULT_FORBIDDEN_HEADERS {

@@ -734,7 +734,7 @@ a bad setting is no problem of the release:
   says: [ConfigMap device.node.b, bring the earlier settings back]
 a corrected setting is no problem:
   DaemonSet: [{}]
-  Event: [{involvedObject: {kind: DaemonSet, namespace: a, name: x}, reason: SettingsHalted, lastTimestamp: "2026-01-01T11:59:00Z"}]
+  Event: [{involvedObject: {apiVersion: apps/v1, kind: DaemonSet, namespace: a, name: x}, reason: SettingsHalted, lastTimestamp: "2026-01-01T11:59:00Z"}]
   codes: []
 a change that waits for halted ones names the way out:
   DaemonSet:

@@ -347,8 +347,9 @@ fn edit(edits: &mut HeaderEdits, tree: &Tree) -> Result<(), String> {
     }
     let pair = |one: &Tree| {
         let name = meta::text(one, "name");
-        let pair =
-            HeaderName::from_bytes(name.as_bytes()).ok().zip(HeaderValue::from_str(meta::text(one, "value")).ok());
+        let pair = HeaderName::from_bytes(name.as_bytes())
+            .ok()
+            .zip(HeaderValue::from_bytes(meta::text(one, "value").as_bytes()).ok());
         pair.ok_or_else(|| format!("header `{name}` has an invalid name or value"))
     };
     let pairs = |field: &str| meta::list(tree, field).iter().map(pair).collect::<Result<Vec<_>, _>>();

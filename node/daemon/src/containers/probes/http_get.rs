@@ -156,7 +156,7 @@ fn request(action: &HTTPGetAction, url: &Url, keeps_host: bool) -> Result<http::
         let is_host = header.name.eq_ignore_ascii_case("host");
         let no_accept = header.name.eq_ignore_ascii_case("accept") && header.value.is_empty();
         if (keeps_host || !is_host) && !no_accept {
-            request = request.header(header.name.as_str(), header.value.as_str());
+            request = request.header(header.name.as_str(), header.value.as_bytes());
         }
     }
     let defaults = [
