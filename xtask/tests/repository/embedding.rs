@@ -12,6 +12,7 @@ const FEATURES: [(&str, &str); 5] = [
     (
         "They add items or implementations of traits",
         "*/alloc */serde */std asn1-rs/datetime blowfish/bcrypt bumpalo/allocator-api2 chacha20/rng const-oid/db \
+         croner/jiff instant-xml/jiff signature/rand_core \
          der/derive der/flagset der/oid der-parser/bigint digest/mac digest/oid domain/bytes either/use_std \
          futures-channel/sink futures-util/channel futures-util/io futures-util/sink generic-array/more_lengths \
          getrandom/sys_rng hyper/full icu_locale_core/zerovec icu_provider/baked idna_adapter/compiled_data \
