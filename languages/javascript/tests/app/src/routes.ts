@@ -106,7 +106,7 @@ routes.get("/redirect", (c) => c.redirect("/t/request", 303));
 routes.get("/stream", (c) =>
   streamSSE(c, async (stream) => {
     await stream.writeSSE({ data: "1" });
-    await fetch(c.req.query().url);
+    await fetch(c.req.query("url") ?? "");
     await stream.writeSSE({ data: "2" });
   }),
 );
@@ -130,7 +130,7 @@ routes.get("/error", () => {
 routes.get("/gzip", compress(), (c) => c.text("hello ".repeat(1000)));
 
 routes.post("/fetch", async (c) => {
-  const { url, method, redirect, timeout_ms } = c.req.query();
+  const { url = "", method, redirect, timeout_ms } = c.req.query();
   const sent = await c.req.arrayBuffer();
   try {
     const response = await fetch(url, {
@@ -191,7 +191,7 @@ routes.get("/settings", (c) =>
 routes.get("/settings/startup", (c) => c.json({ value: startup }));
 
 routes.get("/text", (c) => {
-  const { value } = c.req.query();
+  const { value = "" } = c.req.query();
   return c.json({
     upper: value.toUpperCase(),
     letters: value.match(/\p{L}/gu)?.length,
