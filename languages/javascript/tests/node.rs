@@ -19,7 +19,7 @@ fn node_programs_behave_as_natively() {
     let Some(project) = Project::create(&format!("cp -R '{sources}/express' shop"), "shop", &[], &[port]) else {
         return;
     };
-    let runtime = format!(r#"DHOW_NODE_RUNTIME="{RUNTIME}""#);
-    project.run(&format!(r#"{runtime} "{REFERENCE}" '{sources}/run-cases.mjs'"#));
-    project.run(&format!("{runtime} node '{sources}/run-express.mjs' {port} '{}'", postgres.ca_file().display()));
+    let node = format!(r#"DHOW_NODE_RUNTIME="{RUNTIME}" "{REFERENCE}""#);
+    project.run(&format!("{node} '{sources}/run-cases.mjs'"));
+    project.run(&format!("{node} '{sources}/run-express.mjs' {port} '{}'", postgres.ca_file().display()));
 }

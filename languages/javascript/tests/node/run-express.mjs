@@ -1,4 +1,4 @@
-// Deploys the copy of `express` in the working directory, and compares its answers with those on Node.js.
+// Deploys the copy of `express` in the working directory, and compares its answers with those on Node.js 22.
 //
 // Usage: node run-express.mjs POSTGRES_PORT CA_FILE
 
