@@ -162,7 +162,9 @@ impl Server {
     fn create_certificates(&self, name: &str) {
         let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2";
         self.run("mkdir", "ca");
-        self.run("openssl", &format!("{request} -subj /CN=test-ca -keyout ca.key -out ca/ca.crt"));
+        // Python refuses a CA without a key usage.
+        let authority = "-subj /CN=test-ca -addext keyUsage=keyCertSign";
+        self.run("openssl", &format!("{request} {authority} -keyout ca.key -out ca/ca.crt"));
         let signed = "-CA ca/ca.crt -CAkey ca.key -keyout server.key -out server.crt";
         let extensions = format!("-addext basicConstraints=CA:FALSE -addext subjectAltName=DNS:{name},IP:127.0.0.1");
         self.run("openssl", &format!("{request} -subj /CN={name} {signed} {extensions}"));
