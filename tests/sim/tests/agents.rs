@@ -130,7 +130,7 @@ fn each_planted_bug_of_a_chain_is_detected_by_its_check() {
         "got worse",
         "the good release halts",
         "Lasting release",
-        "Small first wave",
+        "Separate devices",
         "No way back",
     ];
     for (bug, symptom) in Bug::OF_CHAIN.into_iter().zip(symptoms) {
