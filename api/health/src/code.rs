@@ -17,3 +17,8 @@ pub const MAY_WAIT: &str = "dhow.dev/may-wait-for-code";
 pub const WAIT_MAX_MS: u64 = 150_000;
 /// The label of the objects that `dhow dev` has created. Their Pods neither wait nor report quick code.
 pub const DEVELOPMENT: &str = "dev.dhow.dev/project";
+
+/// The annotation of a Pod that was created to replace one on quick code. Its value is the name of that Pod.
+pub const REPLACES: &str = "dhow.dev/replaces";
+/// The reason of [`CONDITION`] on a ReplicaSet that has given up replacing the Pods that it had at that time.
+pub const REPLACEMENT_FAILED: &str = "ReplacementFailed";
