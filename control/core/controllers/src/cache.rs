@@ -610,6 +610,13 @@ impl Cache {
         nodes.into_iter().flatten().filter(|node| node.site() == Some(&*seen.key.name))
     }
 
+    /// Returns whether a Pod only stands by to replace a working one on quick code. Its set may withdraw it at any time.
+    pub(crate) fn is_extra(&self, pod: &Pod) -> bool {
+        let Some(name) = pod.replaces.as_deref() else { return false };
+        let original = self.get::<Pod>(&Key::new(resource::PODS, Arc::clone(&pod.object.key.namespace), name));
+        original.is_some_and(|it| it.needs_restart() && it.active() && it.ready() && it.controller == pod.controller)
+    }
+
     /// Returns whether a node belongs to a Site and is not ready.
     pub(crate) fn is_offline_at_site(&self, node: &Node) -> bool {
         node.ready != Some(ConditionStatus::True) && self.profile_of(node).is_some()

@@ -56,6 +56,11 @@ impl Observed {
         self.0.pods_on(node).map(|pod| ObservedPod(pod))
     }
 
+    /// Returns whether a Pod only stands by to replace a working one on quick code, and is no replica yet.
+    pub fn is_extra(&self, pod: ObservedPod<'_>) -> bool {
+        self.0.is_extra(pod.0)
+    }
+
     /// Returns the active Pods that an object controls directly.
     pub fn pods_of(&self, owner: &Tree) -> Vec<ObservedPod<'_>> {
         active(self.0.pods_of(meta::uid(owner)))

@@ -38,7 +38,7 @@ pub(crate) use ingress::{ACME_SECRET, Ingress, Issuer, secret_of_attempts};
 pub(crate) use job::{Concurrency, CronJob, Job};
 pub(crate) use neighbours::{Label, Neighbours, PodTerm, Spread};
 pub(crate) use node::{ConditionStatus, Entry, Node, Taint, VOLUME_FEATURES, volume_features};
-pub(crate) use pod::{Phase, Pod, TRACKING_FINALIZER};
+pub(crate) use pod::{Code, Phase, Pod, TRACKING_FINALIZER};
 pub(crate) use quota::Quota;
 pub(crate) use resources::Resources;
 pub(crate) use revision::{Revision, revision_data};

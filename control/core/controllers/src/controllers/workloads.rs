@@ -2,6 +2,7 @@
 
 mod absent;
 pub(super) mod adoption;
+mod code_replacement;
 mod code_wait;
 pub(super) mod cronjob;
 pub(super) mod daemonset;

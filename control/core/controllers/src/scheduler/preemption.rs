@@ -65,7 +65,8 @@ pub(super) type PendingVictims = BTreeMap<Key, Arc<Pod>>;
 /// The node where evicting does the least harm: first to disruption budgets, then to pods of high priority. Those in
 /// `leaving` go in any case.
 pub(super) fn room(world: ClusterView<'_>, needs: &Needs, pod: &Pod, leaving: &PendingVictims) -> Option<Victims> {
-    if !pod.preempts || !world.account.has_lower(pod.priority) || is_under_way(world, pod) {
+    let may_preempt = pod.preempts && !world.cache.is_extra(pod);
+    if !may_preempt || !world.account.has_lower(pod.priority) || is_under_way(world, pod) {
         return None;
     }
     let budgets = world.cache.everywhere::<Budget>().map(|budget| {

@@ -19,6 +19,9 @@ use std::sync::Arc;
 /// Kept on a pod until its job has counted it.
 pub(crate) const TRACKING_FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 
+/// The condition of a Pod that has written files which end with it.
+const OUTSIDE_VOLUMES: &str = "dhow.dev/FilesOutsideVolumes";
+
 /// The `schedulerName` of pods that are to fill few nodes.
 const PACKING: &str = "packing-scheduler";
 
@@ -37,6 +40,27 @@ impl Phase {
     /// No container runs and none will.
     pub(crate) fn is_terminal(self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed)
+    }
+}
+
+/// The state of a Pod with a server that lacks optimized code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Code {
+    /// Its node delays its start until it has optimized code.
+    Awaited,
+    /// It runs quick code, and its node has no other.
+    Quick,
+    /// It runs quick code, although its node has optimized code.
+    Outdated,
+}
+
+impl Code {
+    fn of_reason(reason: &str) -> Self {
+        match reason {
+            code::WAITING => Self::Awaited,
+            code::RESTART_NEEDED => Self::Outdated,
+            _ => Self::Quick,
+        }
     }
 }
 
@@ -68,8 +92,12 @@ pub(crate) struct Pod {
     pub(crate) is_withheld: bool,
     /// The reason for which its node cannot confirm that clients are served.
     pub(crate) doubt: Option<Doubt>,
-    /// Whether its node delays its start until it has optimized code.
-    pub(crate) awaits_code: bool,
+    /// What its node reports while it lacks optimized code.
+    pub(crate) code: Option<Code>,
+    /// The name of the Pod on quick code that it was created to replace.
+    pub(crate) replaces: Option<Box<str>>,
+    /// Whether it has written files outside its volumes.
+    pub(crate) has_own_files: bool,
     /// Whether the condition `PodScheduled` is false with reason `Unschedulable`, and the message it has.
     pub(crate) unschedulable: Option<String>,
     /// Whether that condition describes an earlier generation.
@@ -117,6 +145,11 @@ impl Pod {
 
     pub(crate) fn ready(&self) -> bool {
         self.ready_since.is_some()
+    }
+
+    /// Whether only a restart would give it optimized code.
+    pub(crate) fn needs_restart(&self) -> bool {
+        self.code == Some(Code::Outdated)
     }
 
     /// Whether it gets requests. A restore must not interrupt those between nodes that have kept running.
@@ -172,7 +205,9 @@ impl Pod {
             |it: &ConditionJson<'_>, wanted: &str| it.reason.as_ref().is_some_and(|reason| is(reason, wanted));
         let ready = conditions.iter().find(|condition| is(&condition.kind, "Ready") && is(&condition.status, "True"));
         let ready_since = ready.map(|condition| time(&condition.last_transition_time).unwrap_or(created));
-        let awaits_code = conditions.iter().any(|it| is(&it.kind, code::CONDITION) && has_reason(it, code::WAITING));
+        let code = conditions.iter().find(|it| is(&it.kind, code::CONDITION) && is(&it.status, "True"));
+        let code = code.and_then(|it| Some(Code::of_reason(&it.reason.as_ref()?.0)));
+        let has_own_files = conditions.iter().any(|it| is(&it.kind, OUTSIDE_VOLUMES) && is(&it.status, "True"));
         let is_withheld = conditions.iter().any(|it| is(&it.kind, dhow_fleet::restore::WITHHELD));
         let is_failing = conditions.iter().any(|it| {
             is(&it.kind, work::CONDITION)
@@ -231,6 +266,7 @@ impl Pod {
             .collect();
         let volumes = json.spec.volumes.unwrap_or_default();
         let finalizers = json.metadata.finalizers.unwrap_or_default();
+        let annotations = json.metadata.annotations.unwrap_or_default();
         let scheduler = json.spec.scheduler_name.unwrap_or_default().0;
         Pod {
             object: Arc::clone(object),
@@ -245,7 +281,9 @@ impl Pod {
             is_withheld,
             doubt,
             servers,
-            awaits_code,
+            code,
+            replaces: annotations.replaces.map(|name| name.0.into()),
+            has_own_files,
             has_stale_verdict: unschedulable
                 .as_ref()
                 .is_some_and(|it| it.observed_generation < json.metadata.generation),
@@ -263,11 +301,7 @@ impl Pod {
                 .max()
                 .unwrap_or(0),
             priority: json.spec.priority.unwrap_or(0),
-            deletion_cost: json
-                .metadata
-                .annotations
-                .and_then(|annotations| annotations.deletion_cost?.0.parse().ok())
-                .unwrap_or(0),
+            deletion_cost: annotations.deletion_cost.and_then(|cost| cost.0.parse().ok()).unwrap_or(0),
             packs: scheduler == PACKING,
             ours_to_schedule: matches!(&*scheduler, "" | "default-scheduler" | PACKING)
                 && json.spec.scheduling_gates.is_none_or(|gates| gates.is_empty()),
@@ -404,6 +438,8 @@ struct MetaJson<'a> {
 struct AnnotationsJson<'a> {
     #[serde(borrow, rename = "controller.kubernetes.io/pod-deletion-cost")]
     deletion_cost: Option<Text<'a>>,
+    #[serde(borrow, rename = "dhow.dev/replaces")]
+    replaces: Option<Text<'a>>,
 }
 
 #[derive(Default, Deserialize)]

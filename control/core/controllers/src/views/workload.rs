@@ -4,6 +4,7 @@ use super::template::Template;
 use crate::conditions::condition;
 use dhow_api::selector::LabelSelector;
 use dhow_api::{Tree, meta};
+use dhow_health::code;
 use dhow_state::Object;
 use dhow_types::Time;
 use std::sync::Arc;
@@ -49,6 +50,8 @@ pub(crate) struct ReplicaSet {
     pub(crate) desired: Option<i64>,
     pub(crate) max: Option<i64>,
     pub(crate) marks: Marks,
+    /// When it gave up replacing its Pods on quick code.
+    pub(crate) replacement_failed: Option<Time>,
     pub(crate) status: Counts,
 }
 
@@ -187,6 +190,7 @@ impl ReplicaSet {
                 since: text(annotation::STEP_SINCE).and_then(|text| Time::parse(text).ok()),
                 aborted: text(annotation::ABORTED).map(str::to_owned),
             },
+            replacement_failed: condition(&tree, code::CONDITION).and_then(|it| meta::time(it, "lastTransitionTime")),
             status: Counts::parse(&tree),
         }
     }

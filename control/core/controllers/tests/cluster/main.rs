@@ -7,6 +7,7 @@ mod autoscaling;
 mod budgets;
 mod certificates;
 mod churn;
+mod code_replacement;
 mod code_wait;
 mod collection;
 mod daemons;

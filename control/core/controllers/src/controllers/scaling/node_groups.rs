@@ -14,6 +14,7 @@ mod template;
 
 pub(crate) use drain::CONTROLLER as DRAIN;
 pub(crate) use memory::NodeGroupMemory;
+pub(crate) use residents::SAFE_TO_EVICT;
 
 use crate::cache::{Cache, Seen};
 use crate::events::Note;

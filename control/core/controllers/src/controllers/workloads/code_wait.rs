@@ -5,7 +5,7 @@
 
 use crate::io::Write;
 use crate::plan::{Ctx, Plan};
-use crate::views::{Deployment, Pod, ReplicaSet};
+use crate::views::{Code, Deployment, Pod, ReplicaSet};
 use dhow_api::{Tree, meta};
 use dhow_health::code::{MAY_WAIT, WAIT_MAX_MS};
 use dhow_types::Time;
@@ -40,6 +40,11 @@ impl Allowance {
         })
     }
 
+    /// Gives each Pod its own time, for those that are no part of the rollout.
+    pub(super) fn for_each_pod(self) -> Self {
+        Self { shared_since: None, ..self }
+    }
+
     fn lasts(self, pod_created: Time, now: Time) -> bool {
         let max_ms = self.deadline_ms.map_or(WAIT_MAX_MS, |ms| WAIT_MAX_MS.min(ms / DEADLINE_PARTS));
         now.ms_since(self.shared_since.unwrap_or(pod_created)) < max_ms
@@ -67,7 +72,8 @@ pub(super) fn permit(pod: &mut Tree, allowance: Option<Allowance>, now: Time) {
 
 /// Ends the waits among these Pods that are no longer allowed.
 pub(super) fn review(pods: &[&Arc<Pod>], allowance: impl FnOnce() -> Option<Allowance>, now: Time, plan: &mut Plan) {
-    let waits = |pod: &Pod| pod.awaits_code && meta::annotation(&pod.object.metadata(), MAY_WAIT).is_some();
+    let waits =
+        |pod: &Pod| pod.code == Some(Code::Awaited) && meta::annotation(&pod.object.metadata(), MAY_WAIT).is_some();
     let mut waiting = pods.iter().filter(|pod| pod.active() && waits(pod)).peekable();
     if waiting.peek().is_none() {
         return;
@@ -75,13 +81,17 @@ pub(super) fn review(pods: &[&Arc<Pod>], allowance: impl FnOnce() -> Option<Allo
     plan.again_in(REVIEW_MS);
     let allowance = allowance();
     let room = BURST_MAX.saturating_sub(plan.writes.len());
-    for pod in waiting.filter(|pod| !allowance.is_some_and(|it| it.lasts(pod.created, now))).take(room) {
+    let may_wait = |pod: &Pod| {
+        let own = if pod.replaces.is_some() { allowance.map(Allowance::for_each_pod) } else { allowance };
+        own.is_some_and(|it| it.lasts(pod.created, now))
+    };
+    for pod in waiting.filter(|pod| !may_wait(pod)).take(room) {
         let mut tree = pod.object.tree();
         meta::map_of(&mut tree["metadata"]["annotations"]).remove(MAY_WAIT);
         plan.write(Write::Update { tree });
     }
 }
 
-fn deployment_of<'a>(ctx: &Ctx<'a>, set: &ReplicaSet) -> Option<&'a Arc<Deployment>> {
+pub(super) fn deployment_of<'a>(ctx: &Ctx<'a>, set: &ReplicaSet) -> Option<&'a Arc<Deployment>> {
     ctx.cache.get::<Deployment>(&ctx.cache.by_uid(set.controller.as_ref()?)?.key)
 }

@@ -45,8 +45,9 @@ fn reconcile(ctx: &Ctx<'_>, key: &Key) -> Plan {
         plan.notes.push(Note::normal(&budget.object, "NoPods", "No matching pods found"));
     }
     let disrupted = disrupted(ctx.now, budget, &pods, &mut plan);
-    let is_healthy =
-        |pod: &&&Arc<Pod>| pod.ready() && !pod.deleting() && !disrupted.contains_key(&*pod.object.key.name);
+    let is_healthy = |pod: &&&Arc<Pod>| {
+        pod.ready() && !pod.deleting() && !disrupted.contains_key(&*pod.object.key.name) && !ctx.cache.is_extra(pod)
+    };
     let healthy = length(pods.iter().filter(is_healthy).count());
     let expected = if budget.needs_scale() { scale(ctx.cache, &pods) } else { Ok(length(pods.len())) };
     let old = budget.object.tree();

@@ -1,12 +1,14 @@
 //! Creates and deletes the Pods of workloads: builds them from a template with deterministic names, and deletes the
 //! least needed first.
 
+use crate::cache::Cache;
 use crate::controllers::scaling::vertical;
 use crate::events::Note;
 use crate::io::{Propagation, Series, Write};
 use crate::plan::{Ctx, Plan, Planned, delete, names_from};
-use crate::views::{Phase, Pod, controller_ref, resource};
+use crate::views::{Node, Phase, Pod, controller_ref, resource};
 use dhow_api::{Tree, meta};
+use dhow_fleet::Version;
 use dhow_health::phrase::Phrase;
 use dhow_state::{Key, Object};
 use dhow_types::{Rng, Time};
@@ -21,6 +23,9 @@ const COST_PER_OBJECT_US: u64 = 2;
 /// The least time between a pod and the one that replaces it if it failed: a node that refuses it would be asked without
 /// end.
 pub(super) const FAILED_BACKOFF_MS: u64 = 10_000;
+
+/// The first release whose agents report [`NotListening`](dhow_health::clients::Doubt::NotListening).
+const REPORTS_LISTENERS: &str = "0.7.0";
 
 /// About what a round costs that looks at so many pods or other objects, and changes none of them. A round that brings its
 /// owner forward is worth its cost, and the next one is waited for.
@@ -149,6 +154,13 @@ pub(super) fn next_available_ms<'a>(now: Time, min_ready_s: i64, pods: impl Iter
         (at > now).then(|| at.ms_since(now))
     };
     pods.filter_map(left).min().unwrap_or(0).max(1)
+}
+
+/// Returns whether a Pod's node would report that it does not listen on its ports.
+pub(super) fn reports_listeners(cache: &Cache, pod: &Pod) -> bool {
+    let first: Version = REPORTS_LISTENERS.parse().expect("the constant is a version");
+    let node = pod.node.as_ref().and_then(|name| cache.named::<Node>(name.as_str()));
+    node.and_then(|node| node.agent.report.as_ref()).is_some_and(|report| report.version >= first)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use super::absent::{self, Absent, Presence};
 use super::adoption::{Controls, adopted, released, selects, wake_owners};
+use super::code_replacement::{Replacements, Replicas, Status};
 use super::code_wait::{self, Allowance};
 use super::pods;
 use crate::cache::{Cache, Seen};
@@ -70,17 +71,21 @@ fn reconcile<T: Viewed + AsRef<ReplicaSet>>(ctx: &Ctx<'_>, key: &Key) -> Plan {
         return plan;
     }
     let wanted = usize::try_from(set.replicas).unwrap_or(0);
-    let Own { pods, strays, spare, returns, terminating } = pods_of(ctx, set, wanted);
+    let Own { pods, strays, spare, returns, terminating, replacements } = pods_of(ctx, set, wanted);
     if returns {
         plan.again_in(RETURNING_MS);
     }
     // Terminating Pods are walked through as well, and each one that ends wakes the set.
-    let cost_us = pods::cost_us(pods.len() + spare.len() + usize::try_from(terminating).unwrap_or(0));
+    let replicas = Replicas { pods: &pods, terminating: usize::try_from(terminating).unwrap_or(0) };
+    let cost_us = pods::cost_us(pods.len() + spare.len() + replicas.terminating);
     // The status of a ReplicationController does not have this number.
     let terminating = (T::RESOURCE == resource::REPLICA_SETS).then_some(terminating);
     if !set.deleting() {
         adopt_and_release(ctx, set, &strays, &mut plan);
         if !plan.writes.is_empty() {
+            return plan;
+        }
+        if replacements.plan(ctx, set, &replicas, &mut plan) == Status::Written {
             return plan;
         }
         if pods.len() <= wanted {
@@ -119,6 +124,8 @@ struct Own<'a> {
     returns: bool,
     /// How many are being deleted.
     terminating: i64,
+    /// Those that are to be replaced for optimized code, and their extra Pods, which do not count.
+    replacements: Replacements<'a>,
 }
 
 /// The pods that a set controls. In one walk: there may be thousands, and
@@ -129,6 +136,7 @@ fn pods_of<'a>(ctx: &Ctx<'a>, set: &ReplicaSet, wanted: usize) -> Own<'a> {
     let absent = Absent::of(ctx, set);
     // Most pods share the one copy of their labels.
     let mut selected = None;
+    let mut has_quick_code = false;
     for pod in ctx.cache.pods_of(set.uid()) {
         let labels = &pod.object.index.labels;
         if selected.is_some_and(|selected| Arc::ptr_eq(selected, labels)) || selects(set, pod) {
@@ -144,6 +152,10 @@ fn pods_of<'a>(ctx: &Ctx<'a>, set: &ReplicaSet, wanted: usize) -> Own<'a> {
             }
         }
         own.terminating += i64::from(pod.terminating());
+        has_quick_code |= pod.needs_restart();
+    }
+    if has_quick_code {
+        own.replacements = Replacements::take(ctx, set, &mut own.pods);
     }
     own.returns = !returning.is_empty();
     let missing = wanted.saturating_sub(own.pods.len()).min(returning.len());

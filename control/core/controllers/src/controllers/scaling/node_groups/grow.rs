@@ -36,6 +36,7 @@ fn pending<'a>(cache: &'a Cache, simulation: &Simulation<'_>) -> Vec<&'a Arc<Pod
             && pod.ours_to_schedule
             && pod.priority >= PRIORITY_MIN
             && !is_of_daemon_set(cache, pod)
+            && !cache.is_extra(pod)
             && !simulation.gets_room(pod)
     };
     let mut pods: Vec<&Arc<Pod>> = cache.everywhere::<Pod>().filter(waits).collect();

@@ -6,7 +6,7 @@ use dhow_api::{Tree, meta};
 use std::sync::Arc;
 
 /// On a pod: whether it may be evicted so that its node can go. `true` also allows it for pods that lose something by it.
-const SAFE: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
+pub(crate) const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
 /// On a pod: its local volumes whose content may be lost, separated by commas.
 const SAFE_VOLUMES: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes";
 /// On the pods that a node runs by itself.
@@ -40,7 +40,7 @@ pub(super) fn holds(cache: &Cache, pod: &Pod) -> bool {
         return true;
     }
     let metadata = pod.object.metadata();
-    match meta::annotation(&metadata, SAFE) {
+    match meta::annotation(&metadata, SAFE_TO_EVICT) {
         Some("true") => false,
         Some("false") => true,
         _ => {

@@ -4,11 +4,11 @@
 
 use super::status::timed_out;
 use super::{Rollout, SetChange};
+use crate::controllers::workloads::pods::reports_listeners;
 use crate::events::Note;
 use crate::metrics::Question;
-use crate::views::{Node, Phase, Pod, ReplicaSet, annotation, round_up};
+use crate::views::{Phase, Pod, ReplicaSet, annotation, round_up};
 use dhow_api::kinds::{HTTP_ERRORS, HTTP_METRICS};
-use dhow_fleet::Version;
 use dhow_health::clients::Doubt;
 use dhow_types::Time;
 use std::collections::BTreeSet;
@@ -22,8 +22,6 @@ const FRESH_MS: u64 = 4_000;
 const ERRORS_MORE: f64 = 0.05;
 /// Steps that an annotation may have.
 const STEPS_MAX: usize = 32;
-/// The first release whose agents report [`Doubt::NotListening`].
-const REPORTS_LISTENERS: &str = "0.7.0";
 
 /// A step of a rollout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -109,11 +107,7 @@ impl Rollout<'_> {
 
     fn count_proven_servers(&self) -> usize {
         let cache = self.ctx.cache;
-        let first: Version = REPORTS_LISTENERS.parse().expect("the constant is a version");
-        let would_report = |pod: &Pod| {
-            let node = pod.node.as_ref().and_then(|name| cache.named::<Node>(name.as_str()));
-            node.and_then(|node| node.agent.report.as_ref()).is_some_and(|report| report.version >= first)
-        };
+        let would_report = |pod: &Pod| reports_listeners(cache, pod);
         let old = self.old_sets();
         let pods = old.iter().flat_map(|set| cache.pods_of(set.uid()));
         let listening = pods.filter(|pod| pod.ready() && pod.doubt != Some(Doubt::NotListening) && would_report(pod));
