@@ -153,7 +153,8 @@ impl Ledger {
         let mut next = self.clone();
         let record = &input.status.record;
         next.revisions.retain(|name, _| *name == self.wanted || input.kept.contains(name.as_str()));
-        input.in_use.iter().copied().chain([self.wanted.as_str()]).for_each(|name| next.bind(name, input));
+        let others = input.in_use.iter().copied().filter(|name| *name != self.wanted);
+        others.chain([self.wanted.as_str()]).for_each(|name| next.bind(name, input));
         let pending_edits = input.status.pending_edits.clone();
         if next != *self {
             // The versions of the originals depend on the ledger.
@@ -212,24 +213,21 @@ impl Ledger {
         let before = Arc::clone(pins);
         for choice in choices {
             let is_missing = |object: &String| before.get(object).is_none_or(String::is_empty);
-            let is_awaited = !choice.is_optional && choice.objects.iter().all(is_missing);
+            let is_awaited = || !choice.is_optional && choice.objects.iter().all(is_missing);
             for object in &choice.objects {
-                let original = input.originals.get(object);
-                let version = match (pins.get(object).map(String::as_str), original) {
-                    (None, _) => original.map_or("", |it| &it.version),
+                let version = match pins.get(object).map(String::as_str) {
+                    None => version_of(input, object),
                     // Pods already name the copy of a missing object by the hash of their template.
-                    (Some(""), Some(original)) if is_awaited || original.is_exempt => template,
-                    _ => continue,
+                    Some("") if input.originals.get(object).is_some_and(|it| it.is_exempt || is_awaited()) => template,
+                    Some(_) => continue,
                 };
                 Arc::make_mut(pins).insert(object.clone(), version.to_owned());
             }
         }
-        let named: BTreeSet<&String> = choices.iter().flat_map(|choice| &choice.objects).collect();
         // A node that is being replaced is absent for a while, and must then find its version again.
-        let is_kept = |object: &String| named.contains(object) || input.originals.contains_key(object);
-        if !pins.keys().all(is_kept) {
-            Arc::make_mut(pins).retain(|object, _| is_kept(object));
-        }
+        let mut unused: BTreeSet<&String> = before.keys().filter(|it| !input.originals.contains_key(*it)).collect();
+        choices.iter().flat_map(|choice| &choice.objects).for_each(|object| _ = unused.remove(object));
+        unused.into_iter().for_each(|object| _ = Arc::make_mut(pins).remove(object));
     }
 
     /// A new template gets the shared originals, and each device keeps its settings. One that has been completed before
