@@ -105,17 +105,23 @@ pub enum Bug {
     ForgottenChange,
     /// A Pod that is replaced for its settings gets the release that any new Pod would get.
     ForgottenRelease,
+    /// A new Pod gets the wanted release, also outside its waves.
+    UnstableNewPod,
+    /// A rollout goes on as soon as its nodes are ready.
+    SkippedPause,
 }
 
 impl Bug {
     /// The bugs for [`Scenario::Chain`](crate::Scenario::Chain).
-    pub const OF_CHAIN: [Bug; 6] = [
+    pub const OF_CHAIN: [Bug; 8] = [
         Bug::IgnoredShutdown,
         Bug::TrustedSilence,
         Bug::OverlookedProblem,
         Bug::SettingsInRelease,
         Bug::ForgottenChange,
         Bug::ForgottenRelease,
+        Bug::UnstableNewPod,
+        Bug::SkippedPause,
     ];
 
     /// The bugs for [`Scenario::Updates`](crate::Scenario::Updates).

@@ -94,12 +94,13 @@ const EDITED_SEEDS: u64 = 40;
 ///
 /// - 2769 and 3150: a change has started on a till whose release is then abandoned, after a hold and after a restore.
 /// - 15243: an abandoned release has broken the only till with working settings, which is off when the next one begins.
+/// - 15611: a till is replaced in the first wave of a bad release, while its change is open.
 /// - 26417: a restore takes back the completion of a release.
 /// - 27402: bad settings are in their pause at the backup.
 /// - 28417: an undo replaces the Pod of a till that is on trial for a change.
 /// - 55514: a till that keeps its Pod from before a restore is in the first wave of a halted change.
 /// - 57346: a till with bad settings has failed with a release, and has left it before the undo.
-const EDITED_REGRESSIONS: [u64; 8] = [2_769, 3_150, 15_243, 26_417, 27_402, 28_417, 55_514, 57_346];
+const EDITED_REGRESSIONS: [u64; 9] = [2_769, 3_150, 15_243, 15_611, 26_417, 27_402, 28_417, 55_514, 57_346];
 
 #[test]
 fn good_releases_finish_unattended_and_bad_ones_are_contained() {
@@ -130,8 +131,10 @@ fn each_planted_bug_of_a_chain_is_detected_by_its_check() {
         "got worse",
         "the good release halts",
         "Lasting release",
-        "Separate devices",
+        "Own faults",
         "No way back",
+        "Small first wave: the bad release",
+        "Small first wave: the bad settings",
     ];
     for (bug, symptom) in Bug::OF_CHAIN.into_iter().zip(symptoms) {
         let shows =

@@ -56,6 +56,8 @@ pub struct Seen<'a> {
     pub obstacle: Option<&'a str>,
     /// The state of its Pod. `None` if it has none that is meant to stay.
     pub faults: Option<(Health, Option<Waiver>)>,
+    /// True if it has no such Pod, and the stable release can give it one. It matters only for a [`Device`].
+    pub takes_stable: bool,
 }
 
 /// The state of a node's Pods with respect to its [`Device::offer`].
@@ -90,6 +92,7 @@ struct Round<'a> {
 /// status is to replace its Pod, once that status is stored.
 pub fn plan(now: Time, fleet: &Fleet<'_>, stored: &Status) -> Decision {
     let mut round = Round::new(now, fleet, stored);
+    round.keep_absent(stored);
     round.correct_release();
     round.plan_release();
     for (number, change) in &fleet.ledger.changes {
@@ -107,8 +110,7 @@ impl<'a> Round<'a> {
         for (id, (member, seen)) in fleet.release.members.iter().zip(fleet.seen).enumerate() {
             let Some(mut device) = stored.devices.get(member.name).cloned() else { continue };
             // A trial outlasts an undo and the loss of the Pod. Its change would otherwise try another first Site.
-            let change = device.change().and_then(|number| status.changes.get(&number));
-            let is_on_trial = change.is_some_and(|change| change.record.is_on_trial(member.name));
+            let is_on_trial = device.unproven.is_some();
             let seen = Seen { has_last: seen.has_last || is_on_trial, ..*seen };
             let is_taken = stored.record.started.contains_key(member.name)
                 && member.progress != Progress::Outdated
@@ -173,7 +175,7 @@ impl<'a> Round<'a> {
         if !unaffected.is_empty() {
             pods::narrow(&mut members, &mut settings, unaffected);
         }
-        // Settings that fail need not show it at the moment at which the release begins.
+        // Settings that have not worked yet may explain any fault, even if the old Pod has an abandoned release.
         let all_faults = pods::problems(&Record::default(), "", Some((Health::Down, None)));
         let seen = members.iter().map(|member| match member.is_outdated() && self.is_unproven(member.name) {
             true => Member { problems: &all_faults, ..member.clone() },
@@ -182,15 +184,21 @@ impl<'a> Round<'a> {
         let rollout = Rollout { settings: &settings, members: &seen.collect::<Vec<Member<'_>>>(), ..*release };
         let mut stored = std::mem::take(&mut self.status.record);
         self.prefer_broken(&mut stored, rollout.members);
-        let Decision { mut status, orders, .. } = self.decide(&rollout, &stored);
+        let Decision { mut status, mut orders, .. } = self.decide(&rollout, &stored);
         // A failure that an administrator has accepted must not halt the next revision on a node that it does not change.
         status.record.accepted.extend(stored.accepted.into_iter().filter(|name| unaffected.contains(name.as_str())));
         status.changes = std::mem::take(&mut self.status.changes);
         status.devices = std::mem::take(&mut self.status.devices);
-        for (member, order) in members.iter().zip(&orders) {
-            let device =
-                status.devices.get_mut(member.name).filter(|_| *order == Order::Update && member.is_outdated());
-            device.into_iter().for_each(|device| device.offer = None);
+        for (member, order) in members.iter().zip(&mut orders).filter(|(member, _)| member.is_outdated()) {
+            let Some(device) = status.devices.get_mut(member.name) else { continue };
+            let is_on_trial =
+                device.unproven.and(device.last.as_ref()).is_some_and(|it| it.release != release.revision);
+            match order {
+                Order::Update => device.offer = None,
+                // A lost Pod must not come back with a second thing to try.
+                Order::Wait if is_on_trial => *order = Order::Hold,
+                Order::Wait | Order::Hold => {}
+            }
         }
         self.status = status;
         self.members = members;
@@ -234,7 +242,9 @@ impl<'a> Round<'a> {
         let is_on_trial = suspect
             .is_some_and(|number| is_unproven || offer.is_some() || self.fleet.ledger.changes.contains_key(&number));
         if member.is_outdated() {
-            member.activity = self.activity(id, None);
+            // A fault with both would count against neither, and the release would go on to another first Site.
+            let is_proving = !record.has_spread() && self.is_proving(id);
+            member.activity = if is_proving { Activity::Engaged } else { self.activity(id, None) };
         } else if has_release && (is_on_trial || (is_unproven && !record.has_waiver(member.name))) {
             mask_progress(&mut member, record);
         } else if suspect.is_some() && self.is_vouched_for && matches!(member.progress, Progress::Failed(_)) {
@@ -267,7 +277,7 @@ impl<'a> Round<'a> {
             stored.record.started.remove(release.members[*id].name);
         }
         self.forget_repaired(number, change, &mut stored.record);
-        self.choose_first_wave(&mut stored.record, &members);
+        self.choose_first_wave(number, &mut stored.record, &members);
         let is_limited = stored.record.waves.is_empty() && !change.is_undo;
         let wait = is_limited.then(|| self.check_limit(number, &members)).flatten();
         let name = format!("change {number}");
@@ -427,7 +437,7 @@ impl<'a> Round<'a> {
         let is_engaged = if change.is_none() {
             holders.peek().is_some() || self.awaits_earlier_change(id)
         } else {
-            let is_awaited = self.is_awaited(id, holders.peek().is_some());
+            let is_awaited = self.is_awaited(id, holders.peek().is_some() || self.is_proving(id));
             // An edit of the same objects need not wait for the trial of the edit that it replaces.
             is_awaited || seen.faults.is_none() || holders.any(|number| self.still_edits(number, member.name))
         };
@@ -454,6 +464,20 @@ impl<'a> Round<'a> {
         self.status.devices.get(node).is_some_and(|device| device.unproven.is_some())
     }
 
+    /// Returns whether the settings of an online node have neither worked for a pause nor shown a fault.
+    fn is_proving(&self, id: usize) -> bool {
+        let member = &self.fleet.release.members[id];
+        let seen = &self.fleet.seen[id];
+        let device = self.status.devices.get(member.name).filter(|it| it.unproven.is_some() && member.is_online);
+        let Some(device) = device else { return false };
+        let Some(faults) = seen.faults else { return device.last.is_some() && seen.takes_stable };
+        match (self.fleet.judge)(id, &Record::default()) {
+            Progress::Updated => true,
+            Progress::Starting => faults == (Health::Good, None),
+            _ => false,
+        }
+    }
+
     /// Returns whether a node has failed with a change that it still has.
     fn has_bad_settings(&self, node: &str) -> bool {
         let last = self.status.devices.get(node).and_then(|device| device.last.as_ref()).map(|last| last.change);
@@ -462,9 +486,11 @@ impl<'a> Round<'a> {
     }
 
     /// Begins with the Sites that earlier settings have broken, and begins again if later edits have emptied the wave.
-    fn choose_first_wave(&self, record: &mut Record, members: &[Member<'_>]) {
+    fn choose_first_wave(&self, number: u64, record: &mut Record, members: &[Member<'_>]) {
         let is_empty = || !members.iter().any(|member| record.wave_of(&member.wave_name()).is_some());
-        if !record.has_spread() && record.failures.is_empty() && is_empty() {
+        let is_awaited = |device: &Device| device.absent.is_some() && device.change() == Some(number);
+        let has_ended = || is_empty() && !self.status.devices.values().any(is_awaited);
+        if !record.has_spread() && record.failures.is_empty() && has_ended() {
             record.waves.clear();
             let broken = members.iter().filter(|member| self.has_bad_settings(member.name));
             record.preferred = broken.take(CHANGES_MAX).map(Member::wave_name).collect();

@@ -108,11 +108,6 @@ impl Record {
         self.failures.contains_key(node) || self.accepted.contains(node)
     }
 
-    /// Returns whether a node has started, and has neither passed its pause nor failed.
-    pub(super) fn is_on_trial(&self, node: &str) -> bool {
-        (self.started.contains_key(node) || self.watched.contains_key(node)) && !self.has_failed(node)
-    }
-
     /// Returns whether the timeout of a node runs.
     pub(super) fn is_timed(&self, node: &str) -> bool {
         self.started.get(node).is_some_and(|since| *since != UNTIMED)

@@ -11,7 +11,7 @@ mod till;
 use super::pick;
 use crate::{Bug, Report, Violation};
 use checks::Checks;
-use control::Store;
+use control::{Objects, Store};
 use dhow_fleet::waves::{Phase, Settings};
 use dhow_types::{Rng, Time};
 use std::collections::{BTreeMap, BTreeSet};
@@ -79,6 +79,8 @@ struct Shops {
     tills: Vec<Till>,
     held: BTreeSet<&'static str>,
     store: Store,
+    /// False while the ledger's last plan holds: the store is unchanged, and no edit waits for its time.
+    is_ledger_due: bool,
     backup: Option<(Store, Vec<Till>)>,
     defects: Defects,
     /// The versions that change another key than all others do.
@@ -129,6 +131,7 @@ impl Shops {
             tills,
             held: BTreeSet::new(),
             store: Store::new(originals),
+            is_ledger_due: true,
             backup: None,
             defects: Defects::new(),
             unrelated: BTreeSet::new(),
@@ -207,8 +210,10 @@ impl Shops {
     /// Lets time pass, and returns the time of the next news after that.
     fn pass(&mut self, ms: u64) -> Result<Option<Time>, String> {
         let end = self.now + ms;
+        let objects = self.objects();
+        self.is_ledger_due = true;
         loop {
-            let wake = self.step()?;
+            let wake = self.step(&objects)?;
             let news = self.tills.iter().filter_map(|till| till.next_change(self.now, &self.defects));
             let next = news.chain(wake).min();
             self.now = next.map_or(end, |next| next.min(end));
@@ -219,11 +224,11 @@ impl Shops {
     }
 
     /// Decides until the store is stable. Returns the time of the next decision.
-    fn step(&mut self) -> Result<Option<Time>, String> {
+    fn step(&mut self, objects: &Objects) -> Result<Option<Time>, String> {
         self.tills.iter_mut().for_each(|till| till.advance(self.now));
         for _ in 0..ROUNDS_MAX {
             self.report.steps += 1;
-            let (has_written, wake) = self.reconcile()?;
+            let (has_written, wake) = self.reconcile(objects)?;
             let hash = self.report.trace_hash ^ self.now.as_ms().cast_unsigned();
             self.report.trace_hash = hash.wrapping_mul(0x0100_0000_01b3) ^ self.store.status.phase as u64;
             if !has_written {

@@ -75,6 +75,10 @@ fn run(world: &mut World, events: &str) {
             "taint" => world.edit("nodes", value, |node| {
                 node["spec"]["taints"] = json!([{"key": "retired", "effect": "NoExecute"}]);
             }),
+            "tolerate" => world.edit(SET.0, SET.2, |set| {
+                set["spec"]["template"]["spec"]["containers"][0]["image"] = "v2".into();
+                set["spec"]["template"]["spec"]["tolerations"] = json!([{"key": "retired", "operator": "Exists"}]);
+            }),
             "says" => {
                 let status = Status::of(&world.get(SET.0, SET.1, SET.2).unwrap()).unwrap();
                 assert!(status.changes.values().any(|change| change.message.contains(value)), "{events}: {status:?}");
@@ -293,6 +297,57 @@ fn a_release_and_the_settings_of_each_device_have_their_own_progress() {
         let mut world = start(seed, set);
         run(&mut world, before);
         check(&mut world, script);
+    }
+}
+
+/// A fault that could be that of either would count against neither, and the release would go on to another Site.
+#[test]
+fn a_working_device_never_tries_a_release_together_with_its_settings() {
+    let interrupted = "edit=key.node.a1 edit=key.node.b1 seconds=55 night=b1 seconds=100 changes=";
+    let scripts: [&[&str]; 5] = [
+        // A lost Pod comes back with the stable release.
+        &[
+            "edit=key.node.a2 seconds=10 image=v2 seconds=5 evict=a2 seconds=5 runs=v2,v1,v1,v1",
+            "seconds=55 runs=v2,v2,v1,v1 errors=a2 seconds=1 phase=Halted changes=",
+        ],
+        &[
+            "edit=key.node.a2 seconds=10 image=v2 seconds=5 swap=a2 seconds=5 runs=v2,v1,v1,v1",
+            "seconds=55 runs=v2,v2,v1,v1 errors=a2 seconds=1 phase=Halted changes=",
+        ],
+        // Settings that have worked are not on trial again.
+        &[
+            "waves-approval=true waves-nodes-per-site=1 edit=key.node.a2 edit=key.node.b1 seconds=60",
+            "image=v2 seconds=5 evict=a2 seconds=5 runs=v2,v2,v1,v1 errors=a2 seconds=1 phase=Halted",
+        ],
+        // The change has completed while the device was off.
+        &[
+            interrupted,
+            "waves-first-sites=b on=b1 image=v2 seconds=20 runs=v1,v1,v1,v1",
+            "seconds=30 runs=v1,v1,v2,v1 errors=b1 seconds=1 phase=Halted",
+        ],
+        // A node on which the stable release cannot run has nothing to wait for.
+        &[interrupted, "waves-first-sites=b on=b1 tolerate taint=b1 seconds=20 runs=v1,v1,v2,v1"],
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        let mut world = start(seed, set(true));
+        run(&mut world, "add=key.node.a1 add=key.node.a2 add=key.node.b1 add=key waves-approval=false seconds=60");
+        script.iter().for_each(|events| run(&mut world, events));
+    }
+}
+
+#[test]
+fn bad_settings_outlast_the_replacement_of_their_device() {
+    let scripts = [
+        "edit=key.node.a1 seconds=10 crash=a1 seconds=60 changes=Halted swap=a1 seconds=10 changes=Halted \
+         errors=a1 seconds=100 changes=Halted phase=Complete",
+        // The change does not try another Site meanwhile.
+        "edit=key.node.a1 edit=key.node.c1 seconds=10 swap=a1 seconds=10 errors=a1 seconds=100 changes=Halted \
+         phase=Complete says=a1",
+    ];
+    for (seed, script) in (1..).zip(scripts) {
+        let mut world = start(seed, set(true));
+        run(&mut world, "add=key.node.a1 add=key.node.c1 add=key seconds=60 phase=Complete");
+        check(&mut world, &[(script, "node.a1+* key key node.c1")]);
     }
 }
 

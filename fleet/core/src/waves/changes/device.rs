@@ -23,6 +23,9 @@ pub struct Device {
     /// Set until it has been healthy for a whole pause since its last edit or failure, to the start of that pause.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unproven: Option<Time>,
+    /// Set while its Node is deleted, to the time of that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub absent: Option<Time>,
 }
 
 /// The part of a device in a change.
@@ -76,6 +79,7 @@ impl Device {
     /// begun to replace the Pod, or wants none on the node.
     pub(super) fn observe(&mut self, seen: &Seen<'_>, ledger: &Ledger, is_taken: bool) {
         let has_pod = seen.faults.is_some();
+        self.absent = None;
         match &self.offer {
             // The old Pod still serves, so it is the new one that goes.
             Some(offer) if seen.replacement == Replacement::Overlapping && !offer.is_wanted(ledger) => {

@@ -1,11 +1,24 @@
 //! The end of a change's failures. A failure stays for as long as its node is broken, or it protects other nodes.
 
-use super::{ENGAGED_POLL_MS, Round};
+use super::{Device, ENGAGED_POLL_MS, Round};
 use crate::waves::config::Change;
 use crate::waves::record::UNTIMED;
 use crate::waves::{Phase, Progress, Record, Status};
 
 impl Round<'_> {
+    /// Remembers a deleted node with unproven settings for a pause, because its replacement gets the same ones.
+    pub(super) fn keep_absent(&mut self, stored: &Status) {
+        for (node, device) in stored.devices.iter().filter(|(_, device)| device.unproven.is_some()) {
+            let since = device.absent.map_or(self.now, |since| since.min(self.now));
+            let end = since + self.fleet.release.settings.pause_ms;
+            if self.now < end && !self.status.devices.contains_key(node) {
+                let device = Device { offer: None, unproven: Some(UNTIMED), absent: Some(since), ..device.clone() };
+                self.status.devices.insert(node.clone(), device);
+                self.wake = self.wake.into_iter().chain([end]).min();
+            }
+        }
+    }
+
     /// Forgets the failures of repaired nodes, unless some node has yet to get the change.
     pub(super) fn forget_repaired(&self, number: u64, change: &Change, record: &mut Record) {
         let mut members = self.fleet.release.members.iter();
@@ -31,10 +44,10 @@ impl Round<'_> {
         }
     }
 
-    /// Returns whether a node is gone, has other settings, or has worked for a pause since its failure.
+    /// Returns whether a node has other settings, or has worked or been gone for a pause since its failure.
     fn is_repaired(&self, number: u64, node: &str) -> bool {
         let members = self.fleet.release.members;
-        let Some(id) = members.iter().position(|member| member.name == node) else { return true };
+        let Some(id) = members.iter().position(|member| member.name == node) else { return !self.is_unproven(node) };
         let device = self.status.devices.get(node);
         let is_suspect = device.and_then(|device| device.suspect(&self.fleet.seen[id])) == Some(number);
         let is_healthy = members[id].is_online && (self.fleet.judge)(id, &Record::default()) == Progress::Updated;

@@ -135,7 +135,8 @@ impl Shops {
                 return Err(format!("No way back: {} goes from {old:?} to {new:?}", till.name));
             }
         }
-        let bytes = serde_json::json!(self.store.status).to_string().len() + self.store.ledger.to_json().len();
+        let status = serde_json::to_string(&self.store.status).expect("a status has a JSON form");
+        let bytes = status.len() + self.store.ledger.to_json().len();
         if bytes > (self.tills.len() + 2) * TILL_BYTES_MAX {
             return Err(format!("Bounded record: {bytes} bytes: {:?}", self.store));
         }

@@ -6,8 +6,8 @@ use crate::Bug;
 use dhow_fleet::waves::changes::{self, Fleet, Layer, Replacement, Seen};
 use dhow_fleet::waves::config::{Choice, Input, Ledger, Original, template_of};
 use dhow_fleet::waves::{
-    Controls, Decision, Member, Operation, Order, Phase, Progress, Record, Requests, Rollout, Status, most_common,
-    operate, pods,
+    Controls, Decision, Member, Operation, Order, Phase, Progress, Record, Requests, Rollout, Settings, Status,
+    most_common, operate, pods,
 };
 use dhow_types::Time;
 use serde_json::json;
@@ -22,6 +22,12 @@ pub(super) struct Store {
     pub(super) controls: Controls,
     pub(super) ledger: Ledger,
     pub(super) status: Status,
+}
+
+/// The input of the ledger that only the administrator changes.
+pub(super) struct Objects {
+    choices: Vec<Choice>,
+    originals: BTreeMap<String, Original>,
 }
 
 impl Store {
@@ -112,20 +118,26 @@ impl Store {
 
 impl Shops {
     /// Makes one decision. Returns whether it has written anything, and the time of the next one.
-    pub(super) fn reconcile(&mut self) -> Result<(bool, Option<Time>), String> {
-        let choices = self.choices();
+    pub(super) fn reconcile(&mut self, objects: &Objects) -> Result<(bool, Option<Time>), String> {
         let mut stored = self.store.status.clone();
-        if self.plan_ledger(&choices, &mut stored) {
-            self.note(&format!("{:?}", self.store.ledger));
+        if self.is_ledger_due && self.plan_ledger(objects, &mut stored) {
+            if self.keep_trace {
+                self.note(&format!("{:?}", self.store.ledger));
+            }
             return Ok((true, None));
         }
         stored.record.held = self.held_sites();
-        let Decision { mut status, orders, wake } = self.decide(&choices, &stored);
+        if self.bug == Bug::ForgottenChange {
+            stored.devices.values_mut().for_each(|device| device.unproven = None);
+        }
+        let Decision { mut status, orders, wake } = self.decide(&objects.choices, &stored);
         status.pending = stored.pending;
         status.pending_edits = stored.pending_edits;
         let settling = status.pending.iter().chain(&status.pending_edits).map(|it| it.until);
         let wake = settling.filter(|at| *at > self.now).chain(wake).min();
-        if status != self.store.status {
+        let has_changed = status != self.store.status;
+        self.is_ledger_due = has_changed || status.pending.is_some() || status.pending_edits.is_some();
+        if has_changed {
             if self.keep_trace {
                 self.note(&json!(status).to_string());
             }
@@ -137,6 +149,12 @@ impl Shops {
             has_written |= self.obey(id, order)?;
         }
         self.check_pods().map(|()| (has_written, wake))
+    }
+
+    pub(super) fn objects(&self) -> Objects {
+        let original = |version: &u32| Original { version: format!("v{version}"), is_exempt: false };
+        let originals = self.store.originals.iter().map(|(object, version)| (object.clone(), original(version)));
+        Objects { choices: self.choices(), originals: originals.collect() }
     }
 
     fn choices(&self) -> Vec<Choice> {
@@ -153,20 +171,19 @@ impl Shops {
     }
 
     /// Returns whether the ledger has changed.
-    fn plan_ledger(&mut self, choices: &[Choice], stored: &mut Status) -> bool {
+    fn plan_ledger(&mut self, objects: &Objects, stored: &mut Status) -> bool {
         let store = &self.store;
         let record = &store.status.record;
         let template = store.template.to_string();
         let in_use: BTreeSet<&str> = store.status.releases_in_use().collect();
         let kept = record.completed.iter().chain([&record.revision]).map(String::as_str).chain(in_use.clone());
-        let templates = in_use.iter().map(|name| template_of(name)).chain([template.as_str()]);
-        let original = |version: &u32| Original { version: format!("v{version}"), is_exempt: false };
+        let templates: BTreeSet<&str> = in_use.iter().map(|name| template_of(name)).chain([&*template]).collect();
         let input = Input {
             template: &template,
             status: &store.status,
             is_undone: store.controls.undone == Some(record.attempt.to_string()),
-            choices: &templates.map(|template| (template, choices.to_vec())).collect(),
-            originals: &store.originals.iter().map(|(object, version)| (object.clone(), original(version))).collect(),
+            choices: &templates.into_iter().map(|template| (template, objects.choices.clone())).collect(),
+            originals: &objects.originals,
             in_use: &in_use,
             kept: &kept.collect(),
             requests: &store.controls.changes,
@@ -211,6 +228,7 @@ impl Shops {
             },
             obstacle: held.or(till.withheld_until.map(|_| WITHHELD)),
             faults: is_active.then(|| (till.health(self.now, &self.defects), None)),
+            takes_stable: !is_active,
         }
     }
 
@@ -250,13 +268,14 @@ impl Shops {
                 && record.stable().and_then(content) == content(wanted)
                 && (till.pod.is_none() || self.store.fits(wanted, till))
         };
+        let pause_ms = if self.bug == Bug::SkippedPause { 0 } else { self.settings.pause_ms };
         let fleet = Fleet {
             release: Rollout {
                 revision: wanted,
                 scope: "",
                 leader_since: Time::default(),
                 baseline: Some(wanted),
-                settings: &self.settings,
+                settings: &Settings { pause_ms, ..self.settings.clone() },
                 controls: &self.store.controls,
                 members: &members.collect::<Vec<Member<'_>>>(),
                 windows: &BTreeMap::new(),
@@ -281,7 +300,7 @@ impl Shops {
         let record = &store.status.record;
         let held = record.held.get(till.site).map(String::as_str);
         let offered = store.offered(till).filter(|_| self.bug != Bug::ForgottenRelease || till.pod.is_some());
-        let stable = record.stable().filter(|_| order == Order::Hold);
+        let stable = record.stable().filter(|_| order == Order::Hold && self.bug != Bug::UnstableNewPod);
         let release = offered.or(held).or(stable).unwrap_or(&store.ledger.wanted);
         let content = store.content(release, till, Layer::Offered).ok_or(format!("the ledger has lost {release}"))?;
         let Some(pod) = till.pod else {

@@ -11,7 +11,8 @@ use std::collections::BTreeSet;
 
 type Story = fn(&mut Shops) -> Result<(), String>;
 
-const STORIES: [Story; 6] = [late_fault, earlier_edit, corrected_release, undone_edit, slow_script, repaired_till];
+const STORIES: [Story; 8] =
+    [late_fault, earlier_edit, corrected_release, undone_edit, slow_script, repaired_till, replaced_till, untried_edit];
 
 impl Shops {
     pub(super) fn run_story(&mut self) -> Result<(), String> {
@@ -45,6 +46,12 @@ impl Shops {
     fn has_own_settings(&self, id: usize) -> bool {
         let till = &self.tills[id];
         till.content().is_some_and(|it| it.settings == self.store.originals[&till.objects()[0]])
+    }
+
+    /// Counts the Sites in which a Pod with a defect has started.
+    fn count_harmed_sites(&self) -> usize {
+        let harmed = self.checks.started.iter().filter(|(_, it)| it.delay_ms(&self.defects).is_some());
+        harmed.map(|(site, _)| *site).collect::<BTreeSet<&str>>().len()
     }
 
     fn expect(&self, holds: bool, what: &str) -> Result<(), String> {
@@ -94,9 +101,7 @@ fn corrected_release(shops: &mut Shops) -> Result<(), String> {
     shops.wait()?;
     shops.store.controls.resumed = Some(shops.store.status.record.attempt.to_string());
     shops.settle(None, |_| false)?;
-    let harmed = shops.checks.started.iter().filter(|(_, it)| shops.defects.contains_key(&it.settings));
-    let harmed: BTreeSet<&str> = harmed.map(|(site, _)| *site).collect();
-    shops.expect(harmed.len() == 1, "Order of changes: a till gets settings that were corrected")?;
+    shops.expect(shops.count_harmed_sites() == 1, "Order of changes: a till gets settings that were corrected")?;
     shops.expect(shops.has_finished_release(), "Progress: the corrected release does not finish")
 }
 
@@ -162,4 +167,43 @@ fn repaired_till(shops: &mut Shops) -> Result<(), String> {
     }
     shops.wait()?;
     shops.expect(shops.store.status.changes.is_empty(), "Separate devices: a change outlasts the repair of its till")
+}
+
+/// A till with bad settings is replaced, and its Node is absent for less than a pause.
+fn replaced_till(shops: &mut Shops) -> Result<(), String> {
+    let last = shops.add_tills(1)?[0];
+    shops.edit(&[(last - 1, true), (last, true)]);
+    let gap_ms = 2 * EDIT_GAP_MS + shops.rng.below(2 * shops.settings.pause_ms);
+    shops.pass(gap_ms)?;
+    let mut till = shops.tills.remove(last);
+    let absence_ms = shops.rng.below(shops.settings.pause_ms);
+    shops.pass(absence_ms)?;
+    till.replace(shops.now);
+    shops.tills.push(till);
+    shops.wait()?;
+    shops.expect(shops.store.status.record.failures.is_empty(), "Own faults: a replaced till blames the release")?;
+    shops.expect(shops.has_halted_change(), "Own faults: a change ends although its settings are bad")?;
+    shops.expect(shops.count_harmed_sites() == 1, "Small first wave: a replacement spreads bad settings")
+}
+
+/// A shop closes during the pause of an edit, and is the only open one when a bad release begins. Its till may be
+/// replaced just then.
+fn untried_edit(shops: &mut Shops) -> Result<(), String> {
+    let last = shops.tills.len() - 1;
+    let site = shops.tills[last].site;
+    shops.settings.approval = false;
+    shops.edit(&[(0, false), (last, false)]);
+    shops.pass(3 * EDIT_GAP_MS + shops.settings.pause_ms)?;
+    shops.tills.iter_mut().filter(|till| till.site == site).for_each(|till| till.switch(shops.now, false));
+    shops.wait()?;
+    shops.tills.iter_mut().enumerate().for_each(|(id, till)| till.switch(shops.now, id == last));
+    shops.store.template = shops.version(true);
+    if shops.rng.chance(1, 2) {
+        shops.pass(EDIT_GAP_MS)?;
+        shops.tills[last].replace(shops.now);
+    }
+    shops.wait()?;
+    shops.tills.iter_mut().filter(|till| till.site != site).for_each(|till| till.switch(shops.now, true));
+    shops.wait()?;
+    shops.expect(shops.count_harmed_sites() == 1, "Small first wave: untried settings excuse a bad release")
 }

@@ -1,7 +1,7 @@
 //! Changes of the settings of devices: tells their rollouts about each node's Pods, and finds the Pods to replace.
 
 use super::chooser::{Choosers, Name};
-use super::{Fit, Round, Spot};
+use super::{Fit, Placement, Round, Spot};
 use crate::events::Note;
 use crate::plan::Plan;
 use crate::views::{Node, Pod, REVISION_HASH};
@@ -51,6 +51,11 @@ impl Round<'_> {
             choosers.get(self.revision_of(pod)).is_some()
                 && newest.is_some_and(|newest| newest.label(REVISION_HASH) == pod.label(REVISION_HASH))
         };
+        let fits_stable = || {
+            let stable = stored.record.stable().and_then(|name| choosers.get(name));
+            let placement = stable.map(|stable| Placement::of(&stable.template["spec"]));
+            placement.zip(cache.named::<Node>(spot.name)).is_some_and(|(it, node)| it.fit(node) == Fit::Starts)
+        };
         Seen {
             release: pods
                 .clone()
@@ -71,6 +76,7 @@ impl Round<'_> {
             },
             obstacle,
             faults: newest.map(|pod| self.faults(pod)),
+            takes_stable: newest.is_none() && device.is_some() && fits_stable(),
         }
     }
 
