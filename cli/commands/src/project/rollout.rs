@@ -7,7 +7,9 @@ use crate::waiting::explaining;
 use anyhow::{Context as _, anyhow, bail};
 use dhow_api::meta;
 use dhow_cli_core::project::objects::{self, Images};
-use dhow_cli_core::project::rollout::{has_crashed, has_images_of, is_complete, is_running, is_serving, is_workload};
+use dhow_cli_core::project::rollout::{
+    has_crashed, has_images_of, is_complete, is_running, is_serving, is_workload, replaces_quick_code,
+};
 use dhow_cli_core::project::start::{self, Sample, Start};
 use dhow_cli_core::selector;
 use dhow_client::{Event, resource_path};
@@ -256,7 +258,9 @@ impl<'a> Rollout<'a> {
             let mut pods = self.session.client.watch(pods);
             loop {
                 let mut new = present(pods.next().await);
-                new.retain(|pod| !earlier.contains(&uid(pod)) && has_images_of(manifest, pod));
+                new.retain(|pod| {
+                    !earlier.contains(&uid(pod)) && has_images_of(manifest, pod) && !replaces_quick_code(pod)
+                });
                 if let Some(failure) = new.iter().find_map(container_failure) {
                     return Err::<(), _>(anyhow!("rolling out {}: {failure}", at.label()));
                 }

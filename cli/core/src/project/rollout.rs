@@ -40,6 +40,11 @@ pub fn is_serving(pod: &Tree) -> bool {
     pod["metadata"]["deletionTimestamp"].is_null() && dhow_api::meta::is_ready(pod)
 }
 
+/// Checks that a Pod was created to replace one on quick code. It is no part of a rollout.
+pub fn replaces_quick_code(pod: &Tree) -> bool {
+    dhow_api::meta::annotation(pod, code::REPLACES).is_some()
+}
+
 /// Explains the delay of a Pod that waits for optimized code.
 pub fn code_wait(pod: &Tree) -> Option<String> {
     let name = dhow_api::meta::name(pod);

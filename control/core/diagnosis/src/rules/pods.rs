@@ -34,6 +34,10 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
         _ => workloads::is_ready(workload),
     };
     for view in cluster.observed.pods().filter(|pod| !is_plainly_healthy(*pod)) {
+        // Its ReplicaSet removes it if it fails, and the note on quick code then says why.
+        if view.is_active() && cluster.observed.is_extra(view) {
+            continue;
+        }
         let object = view.object();
         let is_over = !view.is_active() && cluster.workload_of(view).is_some_and(has_moved_on);
         if !object.index.deleting && (view.has_succeeded() || is_over) {
@@ -52,7 +56,8 @@ pub(super) fn check(cluster: &Snapshot, found: &mut Findings) {
             }
         }
     }
-    found.totals.pods = cluster.observed.pods().filter(|pod| pod.is_active()).map(ObservedPod::is_ready).collect();
+    let needed = cluster.observed.pods().filter(|pod| pod.is_active() && !cluster.observed.is_extra(*pod));
+    found.totals.pods = needed.map(ObservedPod::is_ready).collect();
 }
 
 /// Adds a Pod's problem to its workload, or to the node or claim that explains it.

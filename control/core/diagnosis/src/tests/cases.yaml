@@ -1178,6 +1178,32 @@ a server whose optimization failed:
   Pod: [{status: {phase: Running, conditions: [{type: Ready, status: "True"}, {type: dhow.dev/QuickCode, status: "True", reason: OptimizationFailed, message: too large}]}}]
   codes: []
   says: [unoptimized, large, replace the Pod]
+the extra Pod that replaces a server on quick code is no problem:
+  Deployment: &quick_deployment [{metadata: {uid: d}, status: {readyReplicas: 1}}]
+  ReplicaSet: [{metadata: &quick_set {uid: r, ownerReferences: [{uid: d, controller: true}]}}]
+  Pod:
+    - &quick_pod
+      metadata: {name: old, uid: old, ownerReferences: [{uid: r, controller: true}]}
+      status: {phase: Running, conditions: [{type: Ready, status: "True"}, {type: dhow.dev/QuickCode, status: "True", reason: RestartNeeded}]}
+    - &extra_pod
+      metadata: {name: new, uid: new, annotations: {dhow.dev/replaces: old}, ownerReferences: [{uid: r, controller: true}]}
+      status: {phase: Pending, conditions: [{type: PodScheduled, status: "False", reason: Unschedulable}]}
+  codes: []
+  says: [Dhow is replacing]
+  omits: rollout restart
+a replacement whose original is gone is an ordinary Pod:
+  Deployment: *quick_deployment
+  ReplicaSet: [{metadata: *quick_set}]
+  Pod: [*extra_pod]
+  codes: [Unschedulable]
+a server on quick code that could not be replaced:
+  Deployment: *quick_deployment
+  ReplicaSet:
+    - metadata: *quick_set
+      status: {conditions: [{type: dhow.dev/QuickCode, status: "True", message: exceeded quota, lastTransitionTime: "2026-01-01T11:51:00Z"}]}
+  Pod: [*quick_pod]
+  codes: []
+  says: [xceeded quota, "run `dhow rollout restart -n a deployment/x`"]
 running workloads could not start again:
   Deployment: [{metadata: {uid: d}, status: &serving {readyReplicas: 1}}]
   ReplicaSet: [{metadata: {uid: r, ownerReferences: [{uid: d, controller: true}]}, status: *serving}]
