@@ -82,7 +82,10 @@ def manifests() -> Iterator[Any]:
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "view"}
     account = {"kind": "ServiceAccount", "name": "default", "namespace": "default"}
     yield manifest("rbac.authorization.k8s.io/v1", "RoleBinding", "view", roleRef=role, subjects=[account])
-    yield next(served("large", {"containers": [{"name": "main", "image": "large:1"}]}))
+    large = next(served("large", {"containers": [{"name": "main", "image": "large:1"}]}))
+    # `run` reads each state of the Pod, and then replaces it itself.
+    large["spec"]["template"]["metadata"]["annotations"]["cluster-autoscaler.kubernetes.io/safe-to-evict"] = "false"
+    yield large
 
 
 def pods(cluster: Cluster, name: str) -> list[Any]:
