@@ -12,6 +12,10 @@ const USAGE: &str = "usage: dhow-sim-tests [--scenario store|agents|volumes|upda
 /// One seed in this many runs twice, to check that it is deterministic.
 const REPEAT_EVERY: u64 = 16;
 
+/// The scenarios spend a quarter of their time in the system's allocator otherwise.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let (mut seeds, mut from, mut replay, mut bug) = (1_000, 0, None, Bug::Sound);
