@@ -48,7 +48,7 @@ impl Trial {
     pub fn compare(&self, language: &str, native_command: &str) {
         let (project, ca) = (&self.project, self.postgres.ca_file());
         let in_cluster = self.configure();
-        let natively = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let natively = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap();
         let mut command = project.shell(&project.path(""), native_command);
         command.envs(SETTINGS).env("PORT", natively.port().to_string()).env("no_proxy", "*").env("NO_PROXY", "*");
         command.envs(["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE"].map(|name| (name, &ca)));

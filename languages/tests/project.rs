@@ -5,7 +5,7 @@ use crate::harness::{Cluster, DHOW, eventually, own_address, text};
 use crate::tools::{self, LANGUAGES};
 use dhow_testing::CommandExt as _;
 use serde_json::Value as Json;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::rc::Rc;
@@ -33,10 +33,12 @@ impl Shared {
     fn start(loopback_ports: &[u16]) -> Rc<Self> {
         let cache = Cache::of_this_test();
         let data = tempfile::tempdir().unwrap();
-        let proxy = TcpListener::bind((own_address(data.path()), 0)).unwrap().local_addr().unwrap();
+        let proxy = dhow_testing::reserve_address(own_address(data.path())).unwrap();
         let ports = loopback_ports.iter().map(|port| format!("--allow-loopback-port={port}"));
         let flags: Vec<_> = ports.chain([format!("--proxy-bind-address={proxy}")]).collect();
         let cluster = Cluster::start_without_code(data.path(), &flags.iter().map(String::as_str).collect::<Vec<_>>());
+        // The tests read a Pod's log, and rely on what its program has in memory.
+        cluster.keep_pods_on_quick_code();
         cache.give_code(data.path());
         Rc::new(Self { cluster, proxy, data, parent: cache.work_directory(), cache })
     }

@@ -6,7 +6,6 @@ use dhow_client::{Client, Config};
 use dhow_testing::{Lines, Process, skip};
 use http::Method;
 use serde_json::{Value, json};
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -20,7 +19,7 @@ fn logs_reach_a_collector_after_its_outage_and_restarts_of_the_node() {
         return skip("the OTLP receiver is not installed: run `.ci/install otlp`");
     }
     let dir = tempfile::tempdir().unwrap();
-    let address = TcpListener::bind((own_address(dir.path()), 0)).unwrap().local_addr().unwrap().to_string();
+    let address = dhow_testing::reserve_address(own_address(dir.path())).unwrap().to_string();
     let endpoint = format!("http://{address}");
     let flags = ["--otlp-logs-endpoint", &endpoint, "--otlp-logs-buffer", "1Mi", "--log-retention", "0"];
     let cluster = Cluster::start(dir.path(), &flags);

@@ -6,7 +6,7 @@ use dhow_testing::{ChildExt as _, CommandExt as _, Lines, Missing, Node, ON_FULL
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -286,7 +286,7 @@ impl Prometheus {
         promtool(&["check", "config", &config]);
 
         // Prometheus does not report the port that it gets for 0.
-        let address = TcpListener::bind((own_address(dir), 0)).unwrap().local_addr().unwrap();
+        let address = dhow_testing::reserve_address(own_address(dir)).unwrap();
         let mut command = Command::new(tool("prometheus"));
         command.current_dir(dir).args(["--config.file", &config, "--web.listen-address", &address.to_string()]);
         let mut process = Process::spawn(command.stderr(Stdio::piped())).unwrap();

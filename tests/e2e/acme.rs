@@ -1,7 +1,7 @@
 //! Tests certificates requested by annotation against a real ACME server, Pebble, which validates the Ingress host as
 //! Let's Encrypt does.
 
-use std::net::{IpAddr, TcpListener};
+use std::net::IpAddr;
 use std::process::{Command, Stdio};
 
 use dhow_testing::{CommandExt as _, Process, skip};
@@ -16,7 +16,7 @@ fn start(name: &str, args: &[&str]) -> Option<Process> {
 }
 
 fn free_port(ip: IpAddr) -> u16 {
-    TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap().port()
+    dhow_testing::reserve_address(ip).unwrap().port()
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 
 use dhow_testing::ON_FULL_DISKS;
@@ -186,7 +186,7 @@ fn routes_policies_secrets_and_finished_work_survive_offline_reboots() {
     server.dhow(&["push", "tests/guests/tool.wasm", "tool:1.0"]);
     server.dhow(&["push", "samples/hello-http/hello-http.wasm", "hello:1.0"]);
     let (url, token) = (server.url.clone(), server.dhow(&["token", "create", "--agent"]));
-    let at = TcpListener::bind((own_address(&data), 0)).unwrap().local_addr().unwrap();
+    let at = dhow_testing::reserve_address(own_address(&data)).unwrap();
     let boot = |flags: &[&str]| {
         logs(&data, "").iter().for_each(|log| fs::remove_file(log).unwrap());
         let agent = launcher().agent(&data, &url).args(["--name", "device", "--token", token.trim()]);

@@ -499,7 +499,7 @@ fn a_corrected_command_stops_the_build_and_a_site_publishes_no_ignored_file() {
     let files =
         [("dhow.toml", "build.command = 'false'"), ("index.html", "hi"), ("key.pem", "1"), (".gitignore", "*.pem")];
     let folder = Folder::new(dir.path(), &files);
-    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let port = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap().port();
     let dev = folder.dev_on(port, Some(&cluster), &[]);
     dev.lines.line_with("has not started");
     assert_eq!(Browser::at(([127, 0, 0, 1], port).into()).get("/").0, 502);

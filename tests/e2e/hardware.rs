@@ -8,7 +8,7 @@ use dhow_testing::{Launch, Lines};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
@@ -61,7 +61,7 @@ fn slow_clients_of_one_pod_do_not_exhaust_a_small_address_space() {
     let _agent = agent.flag("--node-ip", ip.to_string()).start().unwrap();
     server.dhow(&["push", "tests/guests/http.wasm", "http:1.0"]);
     let [busy, neighbor] = ["busy", "neighbor"].map(|name| {
-        let at = TcpListener::bind((ip, 0)).unwrap().local_addr().unwrap();
+        let at = dhow_testing::reserve_address(ip).unwrap();
         let ports = json!([{"containerPort": 8080, "hostPort": at.port()}]);
         apply_pod(
             &server,

@@ -5,7 +5,7 @@ use dhow_testing::{ChildExt as _, CommandExt as _, Dhow, Node, ON_FULL_DISKS, Sh
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{Read as _, Write as _};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -195,6 +195,12 @@ impl Cluster {
         }
     }
 
+    /// Keeps Deployments from replacing their Pods for optimized code, which would happen at any moment of a test.
+    #[track_caller]
+    pub fn keep_pods_on_quick_code(&self) {
+        self.dhow(&["apply", "-f", &self.manifest("keep-pods.yaml", include_str!("keep-pods.yaml"))]);
+    }
+
     /// Writes a manifest of the samples with its fixed node ports left out, so that tests do not share ports.
     pub fn sample(&self, path: &str) -> String {
         let text = std::fs::read_to_string(root().join(path)).unwrap();
@@ -227,7 +233,7 @@ impl Cluster {
 
     /// A port that nobody has at the cluster's address.
     pub fn free_port(&self) -> u16 {
-        TcpListener::bind((self.address, 0)).unwrap().local_addr().unwrap().port()
+        dhow_testing::reserve_address(self.address).unwrap().port()
     }
 
     /// The node port that a service got, and the node's address.

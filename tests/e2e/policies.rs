@@ -3,7 +3,7 @@
 use crate::harness::{Cluster, TIMEOUT, eventually, http_get, launcher};
 use dhow_testing::Process;
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 
 /// A server, and two who call it: one from its own node, one from another.
 const PODS: &str = "
@@ -53,7 +53,7 @@ fn policies_decide_who_reaches_a_pod() {
     let cluster = Cluster::start(dir.path(), &["--nodes", "2"]);
     cluster.dhow(&["push", "tests/guests/http.wasm", "http:1.0"]);
     let address = cluster.address();
-    let free = TcpListener::bind((address, 0)).unwrap().local_addr().unwrap();
+    let free = dhow_testing::reserve_address(address).unwrap();
     cluster.dhow(&[
         "apply",
         "-f",

@@ -74,7 +74,7 @@ fn a_tokio_service_behaves_as_natively() {
     let refusal = project.run(&format!("{KEEP_BUILDS}; {CONFLICT}; dhow build 2>&1 || true"));
     assert!(refusal.contains("too old for WASI: socket2@0.6.1\nhint: run `cargo update`"), "{refusal}");
 
-    let natively = TcpListener::bind((own_address(&project.path("")), 0)).unwrap().local_addr().unwrap();
+    let natively = dhow_testing::reserve_address(own_address(&project.path(""))).unwrap();
     let mut command = project.shell(&project.path(""), r#"echo $$ >pid; exec "$TOOLS/rust-app/server" >log"#);
     command.env("HOST", natively.ip().to_string()).env("PORT", natively.port().to_string());
     let _native = Process::spawn(command.envs(servers.variables("127.0.0.1"))).unwrap();

@@ -145,7 +145,7 @@ async fn what_a_collector_refuses_is_counted_and_a_busy_one_is_asked_again() {
 
 #[tokio::test]
 async fn a_collector_that_is_gone_disturbs_nothing() {
-    let gone = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
+    let gone = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap().port();
     let (tracer, exporter) = Exporter::start(settings(gone));
     for _ in 0..10_000 {
         tracer.begin(&mut Request::new(())).unwrap().end(owner(), 200);

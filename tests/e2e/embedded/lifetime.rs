@@ -1,6 +1,6 @@
 //! The ends of an embedded node: it is dropped, or the cluster revokes it. The first node uses the API of 0.6.
 
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -45,7 +45,7 @@ fn a_dropped_or_revoked_node_stops_its_guests() {
     let node = runtime.block_on(Node::start(config)).unwrap();
 
     // No other test has this address, so the port stays free.
-    let address = TcpListener::bind((Ipv4Addr::new(127, 0, 122, 1), 0)).unwrap().local_addr().unwrap();
+    let address = dhow_testing::reserve_address(Ipv4Addr::new(127, 0, 122, 1)).unwrap();
     let container =
         json!({"name": "c", "image": "gardener:1.0", "ports": [{"containerPort": 80, "hostPort": address.port()}]});
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "gardener"}, "spec": {"containers": [container]}});

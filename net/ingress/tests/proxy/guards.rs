@@ -69,7 +69,7 @@ async fn an_ingress_reaches_only_the_namespace_of_its_service() {
 
 #[tokio::test]
 async fn a_load_balancer_gives_way_to_the_first_ingress() {
-    let number = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let number = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap().port();
     let world = World::at(number, &["shop"]).await;
     let (_ports, mut events) = NodePorts::start(&world.switch, IpAddr::from([127, 0, 0, 1]));
     let spec = json!({"type": "LoadBalancer", "clusterIP": "10.43.0.7", "ports": [{"port": number}]});
@@ -87,7 +87,7 @@ async fn a_load_balancer_gives_way_to_the_first_ingress() {
 /// `externalIPs` have the same kind of socket, but cannot be loopback addresses.
 #[tokio::test]
 async fn an_address_of_a_service_gives_way_to_the_first_ingress() {
-    let at = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let at = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap();
     let world = World::at(at.port(), &["shop"]).await;
     let spec = json!({"type": "LoadBalancer", "loadBalancerClass": "example.com/other", "clusterIP": "10.43.0.7",
         "ports": [{"port": at.port()}]});
@@ -107,7 +107,7 @@ async fn an_address_of_a_service_gives_way_to_the_first_ingress() {
 
 #[tokio::test]
 async fn a_listener_gives_way_when_its_port_stands_for_80() {
-    let number = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let number = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap().port();
     let world = World::at(number, &["shop"]).await;
     let gateway = |ports: &[u16]| {
         let listener = |port: &u16| json!({"name": port.to_string(), "port": port, "protocol": "HTTP"});

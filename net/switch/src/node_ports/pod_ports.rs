@@ -379,7 +379,7 @@ mod tests {
         let switch = Switch::new(Config::new(NodeName::new("n"), IpAddr::from([127, 0, 0, 1])));
         let pod = add_pod(&switch, "a", 2);
         let listener = pod.listen("0.0.0.0:80".parse().unwrap(), 8).unwrap();
-        let at = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+        let at = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap();
         let _open =
             HostPorts::open(&pod, vec![HostPort { proto: Proto::Tcp, at, target: 80 }], Time::default(), |_, _| {});
         let limit = &switch.open_ports().limit;

@@ -11,9 +11,8 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-/// A port of the host that is free at the moment.
-async fn free_port() -> u16 {
-    tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port()
+fn free_port() -> u16 {
+    dhow_testing::reserve_address([127, 0, 0, 1]).unwrap().port()
 }
 
 fn tcp(number: u16) -> NodePort {
@@ -29,7 +28,7 @@ async fn node_ports_follow_the_services() {
     let switch = switch();
     let local: IpAddr = "127.0.0.1".parse().unwrap();
     let (ports, mut events) = NodePorts::start(&switch, local);
-    let port = free_port().await;
+    let port = free_port();
     let server = pod(&switch, 2);
     let listener = server.listen(at("0.0.0.0:8080"), 100).unwrap();
     service(&switch, "web", with_node_port(port), &["10.64.0.2:8080"]);
@@ -77,7 +76,7 @@ async fn node_ports_follow_the_services() {
 async fn a_client_that_is_cut_off_hears_a_reset() {
     let switch = switch();
     let (ports, mut events) = NodePorts::start(&switch, IpAddr::from([127, 0, 0, 1]));
-    let (port, far) = (free_port().await, tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let (port, far) = (free_port(), tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap());
     let to = far.local_addr().unwrap();
     switch.set_remote(Arc::new(Loop { to, asked: Mutex::default(), datagrams: Mutex::default() }));
     service(&switch, "web", with_node_port(port), &["10.64.64.5:8080"]);
@@ -102,7 +101,7 @@ async fn a_client_that_is_cut_off_hears_a_reset() {
 async fn a_client_whose_pod_is_removed_hears_a_reset() {
     let switch = switch();
     let (ports, mut events) = NodePorts::start(&switch, IpAddr::from([127, 0, 0, 1]));
-    let (port, server) = (free_port().await, pod(&switch, 2));
+    let (port, server) = (free_port(), pod(&switch, 2));
     let listener = server.listen(at("0.0.0.0:8080"), 100).unwrap();
     service(&switch, "web", with_node_port(port), &["10.64.0.2:8080"]);
     assert_eq!(events.recv().await, Some(NodePortEvent::Open { port: tcp(port) }));
@@ -139,7 +138,7 @@ async fn pods_that_have_just_ended_cost_no_connection() {
     let switch = switch();
     let local: IpAddr = "127.0.0.1".parse().unwrap();
     let (ports, mut events) = NodePorts::start(&switch, local);
-    let port = free_port().await;
+    let port = free_port();
     let endpoints: Vec<String> = (2..12).map(|last| format!("10.64.0.{last}:8080")).collect();
     let endpoints: Vec<&str> = endpoints.iter().map(String::as_str).collect();
     // Some are gone, the others do not listen any more.
@@ -175,7 +174,7 @@ async fn calls_wait_for_the_first_pod_of_a_service_that_sleeps() {
     let switch = switch();
     let local: IpAddr = "127.0.0.1".parse().unwrap();
     let (ports, mut events) = NodePorts::start(&switch, local);
-    let port = free_port().await;
+    let port = free_port();
     service(&switch, "web", with_node_port(port), &[]);
     asleep(&switch, "web", &[]);
     assert_eq!(events.recv().await, Some(NodePortEvent::Open { port: tcp(port) }));
@@ -373,7 +372,7 @@ async fn a_client_on_the_machine_of_a_node_does_not_pass_for_the_ingress_proxy()
     let status = json!({"addresses": [{"type": "InternalIP", "address": local}]});
     switch.apply(Update::node(&json!({"metadata": {"name": "n3"}, "status": status})).unwrap());
     let (ports, mut events) = NodePorts::start(&switch, local);
-    let port = free_port().await;
+    let port = free_port();
     // A connection that has waited for its Pod arrives in memory, like those of the proxy.
     service(&switch, "web", with_node_port(port), &[]);
     asleep(&switch, "web", &[]);
@@ -415,7 +414,7 @@ async fn a_gateway_sends_no_datagram_to_a_pod_of_another_namespace() {
 #[tokio::test]
 async fn a_host_port_gives_way_to_an_earlier_claim_that_arrives_later() {
     let switch = switch();
-    let at = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let at = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap();
     let (news, mut heard) = tokio::sync::watch::channel(None);
     let (port, since) = (HostPort { proto: Proto::Tcp, at, target: 80 }, dhow_types::Time::from_secs(1));
     let _open = HostPorts::open(&pod(&switch, 2), vec![port], since, move |_, event| drop(news.send(Some(event))));

@@ -93,7 +93,7 @@ async fn connections_are_judged_when_they_are_made_and_when_the_policies_change(
     apply(&switch, "q", json!({"podSelector": selector("server"), "policyTypes": ["Egress"]}));
     let listener = friend.listen(at("0.0.0.0:80"), 64).unwrap();
     service(&switch, "web", "10.43.0.7", at("10.64.0.3:80"));
-    let host = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let host = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap();
     switch.allow_egress(host);
     service(&switch, "outside", "10.43.0.8", host);
     for to in ["10.64.0.3:80", "10.43.0.7:80", "10.43.0.8:80", "10.43.0.10:53"] {
@@ -189,7 +189,7 @@ async fn node_ports_are_open_to_the_node() {
     let server = pod(&switch, 2, "server");
     let listener = server.listen(at("0.0.0.0:8080"), 64).unwrap();
     let (ports, mut events) = NodePorts::start(&switch, IpAddr::from([127, 0, 0, 1]));
-    let port = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap().port();
+    let port = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap().port();
     apply(&switch, "p", json!({"podSelector": {}, "policyTypes": ["Ingress"]}));
     service_with(
         &switch,
@@ -211,7 +211,7 @@ async fn a_pod_has_ports_of_the_host_as_long_as_it_lives() {
     let ear = server.udp_bind(at("0.0.0.0:53")).unwrap();
     let taken = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = |proto, at, target| HostPort { proto, at, target };
-    let free = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let free = dhow_testing::reserve_address([127, 0, 0, 1]).unwrap();
     let (news, mut heard) = tokio::sync::mpsc::unbounded_channel();
     let ports = vec![
         port(Proto::Tcp, free, 8080),
