@@ -177,6 +177,11 @@
         kinds: [Deployment]
         effect: A rollout step waits until the new Pods listen, and rolls back if only their work fails.
         next: Give a readiness probe to a server that needs more than a minute to listen.
+    - if: A Deployment of a large command, such as a Go server, that keeps state in memory or must not run twice
+      note: >-
+        A Pod that has started from quick code is now [replaced once](reference/images.md#replacing-pods-on-quick-code),
+        within its first hour. To keep it, annotate the template with
+        `cluster-autoscaler.kubernetes.io/safe-to-evict: "false"`
     - if: A script that deletes or rewrites all ConfigMaps or Secrets of a namespace
       note: >-
         The API now refuses that for the [pinned objects](reference/waves.md#pinned-objects) of a DaemonSet with waves.
@@ -210,6 +215,12 @@
         serving](reference/workloads.md#restarting-an-agent)
     - if: An agent whose node name another machine takes over
       note: It now [stops its Pods and exits](reference/clusters.md#refused-machines)
+    - if: A cluster with several nodes that have a compiler
+      note: >-
+        Control nodes now [compile large programs for them](reference/images.md#where-programs-are-compiled), which
+        takes their memory and up to 4 GiB of their disk. Give the nodes `--compile here` to prevent that
+    - if: A program that embeds a node
+      note: It needs Rust 1.100
     - if: A program that embeds a node and discards the `Node`, as in `Node::start(config).await?;`
       note: >-
         Its Pods kept running without the lock on the data directory. [Dropping a

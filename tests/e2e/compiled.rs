@@ -1,4 +1,4 @@
-//! Tests agents that do not compile and get their code from a control node, as real processes.
+//! Tests agents that get their code from a control node, as real processes.
 
 mod targets;
 
@@ -79,4 +79,41 @@ fn a_control_node_compiles_for_agents_that_cannot() {
     deploy(&server, dir, "fourth", "tool:1.0");
     server.dhow(&["rollout", "status", "deployment/fourth"]);
     assert!(std::fs::read(made.join(&tampered)).unwrap() == whole);
+}
+
+#[test]
+fn nodes_with_a_compiler_share_the_code_of_a_large_program() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let server = Member::first(dir);
+    let start = |name: &str, compile| server.agent(dir.join(name), name).flag("--compile", compile).start().unwrap();
+    let _agents = [start("one", "auto"), start("two", "auto"), start("own", "here")];
+    // A custom section of 2 MiB makes it large. The second file puts it into a layer of files.
+    let mut wasm = std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/guests/tool.wasm")).unwrap();
+    wasm.extend([0, 0x80, 0x80, 0x80, 1]);
+    wasm.resize(wasm.len() + (2 << 20), 0);
+    let image = dir.join("image");
+    std::fs::create_dir(&image).unwrap();
+    std::fs::write(image.join("tool.wasm"), wasm).unwrap();
+    std::fs::write(image.join("data"), "").unwrap();
+    server.dhow(&["push", image.to_str().unwrap(), "tool:1.0"]);
+    let made = server.data.join("server/compiled");
+    let code = eventually(|| {
+        let names = names(&made);
+        names.iter().find(|name| name.contains("~command.cwasm~")).cloned().ok_or(format!("{names:?}"))
+    });
+    let checksum = code.rsplit('~').next().unwrap();
+    for node in ["one", "two"] {
+        deploy(&server, dir, node, "tool:1.0");
+        let compiled = dir.join(node).join("compiled");
+        eventually(|| match names(&compiled).as_slice() {
+            [one] if one.contains(checksum) => Ok(()),
+            other => Err(format!("{other:?}")),
+        });
+        server.dhow(&["rollout", "status", &format!("deployment/{node}")]);
+    }
+    let settings =
+        server.dhow(&["get", "node/own", "-o", r"jsonpath=[{.metadata.annotations.dhow\.dev/code-settings}]"]);
+    assert_eq!(settings.trim(), "[]");
+    assert_eq!(names(&made).iter().filter(|name| name.contains("~command.cwasm~")).count(), 1);
 }

@@ -84,6 +84,11 @@ impl Registry {
         self.disk.is_low_on_space(0)
     }
 
+    /// Returns the free disk space that is not reserved for the cluster's log.
+    pub fn spare_bytes(&self) -> u64 {
+        self.disk.spare_bytes()
+    }
+
     /// Whether a repository has a manifest, without reading it. Blocks.
     pub fn has_manifest(&self, repository: &str, digest: &str) -> bool {
         let Ok(Route::Manifest { name, reference: Reference::Digest(digest) }) =

@@ -67,7 +67,7 @@ pub struct Config {
     pub audit: Option<AuditConfig>,
     /// Whose credentials count beside the cluster's own.
     pub authentication: AuthenticationConfig,
-    /// How programs are compiled for agents that cannot; `None` refuses it.
+    /// Compiles programs for agents; `None` refuses that.
     pub compile: Option<Compile>,
     /// The most that stored objects may take. By default it is an eighth of the memory: with the store's caches and
     /// log, deleting large objects takes four times their size.

@@ -5,7 +5,9 @@
 //! fetch it on demand when a client requests it first. So every member serves every image, and losing a member loses no
 //! image that the others had time to fetch.
 
+mod cache;
 pub(crate) mod compiled;
+mod compression;
 mod list;
 mod owner;
 pub(crate) mod presence;
@@ -28,7 +30,7 @@ use bytes::Bytes;
 use dhow_api::status::ApiError;
 use dhow_api::{Tree, meta};
 use dhow_client::Client;
-use dhow_gate::User;
+use dhow_gate::{Query, User};
 use dhow_registry::{Archive, BrokenImage, OCI_SUBJECT, Registry, RegistryBody};
 use dhow_state::{Expect, Key, Op, Txn};
 use dhow_store::{Filter, From, WatchItem};
@@ -62,6 +64,7 @@ pub(crate) struct Images {
     /// The members from which missing images are fetched.
     pub(crate) membership: Arc<Membership>,
     pub(crate) registry: Registry,
+    pub(crate) compiled: compiled::Compiled,
 }
 
 /// What a name in a repository stands for: a tag, or a digest that was pushed as such.
@@ -174,7 +177,12 @@ pub(crate) async fn handle(
         }
         What::Blob { repository, digest } if is_read => {
             let path = request.uri().path_and_query().map(ToString::to_string).unwrap_or_default();
-            read(images, user, &method, &path, || fetch_blob(images, repository, digest)).await
+            let answer = read(images, user, &method, &path, || fetch_blob(images, repository, digest)).await?;
+            if method != Method::GET {
+                return Ok(answer);
+            }
+            let query = Query::parse(request.uri().query().unwrap_or_default());
+            Ok(compression::encode(&images.compiled.cache, (user, &query), digest, answer).await)
         }
         What::Referrers { repository, subject } if is_read => {
             fetch_referrers(images, repository, subject).await;
@@ -419,6 +427,7 @@ async fn follow_until_lagged(images: &Images) {
     let mut backoff = Backoff::new(RETRY, RETRY_MAX);
     let mut rest = backoff.next_delay();
     let mut told = BTreeSet::new();
+    let mut pushed = BTreeSet::new();
     loop {
         for (key, (record, wanted)) in std::mem::take(&mut todo) {
             if let Err(why) = bring_in_step(images, &record, wanted).await {
@@ -429,6 +438,8 @@ async fn follow_until_lagged(images: &Images) {
                     "replicating an image failed; retrying"
                 );
                 todo.insert(key, (record, wanted));
+            } else if pushed.remove(&key) && wanted {
+                images.compiled.note_push(record);
             }
         }
         let item = tokio::select! {
@@ -453,6 +464,7 @@ async fn follow_until_lagged(images: &Images) {
                     {
                         debug!(repository = record.repository, %error, "noting the time of a push failed");
                     }
+                    pushed.insert(change.key.clone());
                     todo.insert(change.key.clone(), (record, change.new.is_some()));
                 }
             }

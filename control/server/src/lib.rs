@@ -21,7 +21,7 @@
 //! | 5 | `acme` | `Authority` | certificates for Ingresses |
 //! | 5 | `aggregation` | `Aggregation` | aggregated API servers |
 //! | 5 | `membership` | `Membership` | joining, leaving, links between control nodes, renewal of certificates, rotation of the CA, health |
-//! | 6 | `images` | `Images`, `Compiled` | the cluster's registry; compiled code for agents without a compiler |
+//! | 6 | `images` | `Images`, `Compiled` | the cluster's registry; compiled code for agents |
 //! | 6 | `metrics` | `Metrics` | resource usage, measurements for autoscalers, Prometheus |
 //! | 7 | `backup` | `Backups` | backup, restore and recovery |
 //! | 7 | `controllers` | `Executor` | runs the controllers; their writes take the same path as a client's |
@@ -44,7 +44,7 @@
 //! | audit log (a thread) | at stop, when its queue is written | reports lost events as a failing duty; a full queue drops events |
 //! | feeds | at stop; idle until a node of a site connects | rebuilds its catalog; the nodes resume |
 //! | expiry sweep | at stop | the next sweep retries |
-//! | members, health, peers, addresses, removal, foreign peers, images, backups, restore, certificate, CA, encryption, hardening, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
+//! | members, health, peers, addresses, removal, foreign peers, images, pushed images, backups, restore, certificate, CA, encryption, hardening, priority levels, kubeconfig, webhooks, APIServices, aggregated servers | at stop | retry after a delay |
 //! | stream to a node, port-forward, connection to a webhook, connection to an aggregated server | with their request; at stop | the client retries |
 //!
 //! # Invariants

@@ -17,7 +17,6 @@ use crate::api::watch_socket::Socket;
 use crate::api::{components, read, watch, write};
 use crate::audit::{self, Audit};
 use crate::backup::{Backups, VolumeAccess};
-use crate::images::compiled::Compiled;
 use crate::images::{self, Images};
 use crate::membership::{Membership, agents};
 use crate::metrics::requests::RequestKind;
@@ -65,7 +64,6 @@ pub(crate) struct App {
     pub(crate) aggregation: Arc<Aggregation>,
     pub(crate) membership: Arc<Membership>,
     pub(crate) images: Arc<Images>,
-    pub(crate) compiled: Arc<Compiled>,
     pub(crate) backups: Arc<Backups>,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) examinations: Examinations,

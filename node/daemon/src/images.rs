@@ -313,7 +313,10 @@ impl Images {
 
 /// Loads a program on behalf of a Pod's namespace.
 pub(crate) fn load_options(pod: &Pod) -> LoadOptions {
-    LoadOptions { namespace: pod.metadata.namespace.clone().unwrap_or_default(), ..LoadOptions::default() }
+    let namespace = pod.metadata.namespace.clone().unwrap_or_default();
+    // A control node would also finish each version that the next save has replaced.
+    let is_local = pod.metadata.labels.as_ref().is_some_and(|all| all.contains_key(dhow_health::code::DEVELOPMENT));
+    LoadOptions { namespace, is_local, ..LoadOptions::default() }
 }
 
 fn reason_of(err: &PullError) -> PullReason {

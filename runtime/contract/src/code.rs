@@ -3,8 +3,14 @@
 use std::fmt;
 use std::ops::RangeInclusive;
 
-/// The annotation of a Node that says where its programs are compiled: `here` or `control-node`.
+/// The annotation of a Node that says whether it can compile programs: `here`, or else [`NO_COMPILER`].
 pub const COMPILE_ANNOTATION: &str = "dhow.dev/compile";
+/// Its value if the node depends on control nodes for all code.
+pub const NO_COMPILER: &str = "control-node";
+/// The annotation of a Node with the settings of the code that it takes from control nodes. Empty if it takes none.
+pub const SETTINGS_ANNOTATION: &str = "dhow.dev/code-settings";
+/// The file size from which a program is large. Optimizing takes about one processor second for each MiB.
+pub const LARGE_PROGRAM_BYTES: u64 = 2 << 20;
 
 const SERIES: &str = "48.0";
 /// The linked patch release of Wasmtime.

@@ -28,6 +28,7 @@ use crate::compile::loader::prepare::{CodeNeeds, PrepareError};
 use crate::compile::loader::{LoadOptions, Loader};
 use crate::compile::process::Compiler;
 use crate::compile::program::{LoadError, Program};
+use crate::compile::remote_compiler::RemoteCompiler;
 use crate::compile::target::Code;
 use crate::container::{self, Container, EnvBlocks, Io};
 use crate::cpu::balance::Balance;
@@ -67,6 +68,8 @@ pub struct Config {
     pub threads_max: Option<usize>,
     /// Where programs are compiled.
     pub compiler: Compiler,
+    /// Offers the code of large programs to a node that also has a compiler.
+    pub cluster_compiler: Option<RemoteCompiler>,
     /// What they are compiled to. Code of Pulley is taken in any case from somebody else who can make no other.
     pub code: Code,
     /// Keeps the code of other versions until [`Engine::remove_other_code`], so that an update can be undone offline.
@@ -103,6 +106,7 @@ impl Config {
             workers: None,
             threads_max: None,
             compiler: Compiler::default(),
+            cluster_compiler: None,
             code: Code::default(),
             keep_other_code: false,
             linger_max: LINGER_MAX,
@@ -191,6 +195,7 @@ impl Engine {
             workers,
             threads_max,
             compiler,
+            cluster_compiler,
             code,
             keep_other_code,
             linger_max,
@@ -228,7 +233,7 @@ impl Engine {
         let runtime = Arc::new(OwnedRuntime::new(runtime));
         let engine = Engine {
             inner: Arc::new(Inner {
-                loader: Loader::new(cache, runtime.handle().clone()),
+                loader: Loader::new(cache, cluster_compiler, runtime.handle().clone()),
                 written: OnceLock::new(),
                 containers: Mutex::default(),
                 next_id: AtomicU64::new(0),

@@ -57,7 +57,7 @@ pub use compile::process::{Compiler, WASM_BYTES_MAX, Worker};
 pub use compile::program::{LoadError, Program, explain_imports};
 pub use compile::progress::CompileStage;
 pub use compile::refusals::Refusals;
-pub use compile::remote_compiler::{CodeRequest, CompiledCode, NotCompiled, RemoteCompiler};
+pub use compile::remote_compiler::{CodeRequest, CompiledCode, Need, NotCompiled, RemoteCompiler};
 pub use compile::resident::compilers_memory_bytes;
 pub use compile::target::{Code, CodeSettings, Target};
 #[cfg(feature = "compiler")]

@@ -52,6 +52,7 @@ fn main() -> ExitCode {
         an_unprivileged_child_keeps_a_lower_priority_and_lower_limits(),
         tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http.wasm"),
         tiers::a_large_handler_serves_from_quick_code_and_then_from_optimized_code("http3.wasm"),
+        tiers::a_node_takes_the_code_of_its_cluster_or_else_compiles_for_itself(),
         tiers::quick_code_is_interrupted_metered_and_limited(),
         tiers::a_program_with_a_feature_that_winch_lacks_is_optimized_at_once(),
         tiers::a_shared_runtime_gets_quick_code_only_if_optimizing_fails(),

@@ -38,7 +38,7 @@ pub(crate) const LIMITS: Limits = Limits { program_bytes: IMAGE_BYTES_MAX, unpac
 const HEADER_BYTES_MAX: u64 = 1 << 20;
 /// The memory that a layer of zstd may ask for to unpack it, as a power of two: 8 MiB, which every decoder has to have by
 /// RFC 8878 (3.1.1.1.2) and which no usual level of compression exceeds. One that wants more is refused.
-const ZSTD_WINDOW_LOG_MAX: u32 = 23;
+pub(crate) const ZSTD_WINDOW_LOG_MAX: u32 = 23;
 /// Files that all layers of an image may have.
 pub(crate) const FILES_MAX: usize = 100_000;
 /// Bytes of all names in an image, and of what its links lead to, for they are kept in memory: 160 for each file that it may

@@ -24,11 +24,13 @@
 mod archive;
 mod authorized;
 mod challenge;
+pub mod compressed;
 mod config;
 mod credentials;
 mod download;
 mod manifest;
 mod pack;
+pub mod programs;
 mod pull;
 mod push;
 mod reference;

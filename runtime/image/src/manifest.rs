@@ -105,6 +105,10 @@ impl Descriptor {
         let size = bytes.len() as u64;
         Self { media_type: media_type.to_owned(), digest, size, annotations: BTreeMap::new() }
     }
+
+    pub(crate) fn is_compressed(&self) -> bool {
+        ["gzip", "zstd", "xz"].iter().any(|suffix| self.media_type.ends_with(suffix))
+    }
 }
 
 /// The configuration of a Wasm artifact.

@@ -3,7 +3,7 @@
 pub(crate) mod artifact;
 mod layers;
 pub(crate) mod lock;
-mod mounted;
+pub(crate) mod mounted;
 mod spin;
 
 use std::collections::BTreeSet;
@@ -19,6 +19,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use crate::authorized::Authorized;
+use crate::compressed;
 use crate::config::{Endpoint, Registries, full_name};
 use crate::credentials::{Keyring, Login, NODE};
 use crate::download::Download;
@@ -509,7 +510,7 @@ impl Pull<'_> {
                 downloads.open(&self.download_key(layer), layer.size).await.map_err(io_at(&downloads.0))?;
             let is_resumed = download.size() > 0;
             if download.size() < layer.size {
-                self.receive(&format!("blobs/{}", layer.digest), &mut download, layer.size).await?;
+                self.receive(layer, &mut download).await?;
             }
             let size = download.size();
             let digest = download.digest().await.map_err(io_at(download.path()))?;
@@ -528,14 +529,24 @@ impl Pull<'_> {
         }
     }
 
-    async fn receive(&mut self, blob: &str, download: &mut Download, size: u64) -> Result<(), PullError> {
+    async fn receive(&mut self, layer: &Descriptor, download: &mut Download) -> Result<(), PullError> {
+        let blob = format!("blobs/{}", layer.digest);
+        let compress = matches!(self.from, Source::Cluster(_)) && !layer.is_compressed();
         let mut interruption: Option<String> = None;
         loop {
-            let why = match self.open(&Resource { offset: download.size(), ..Resource::new(blob, "*/*") }).await {
-                Ok(answer) => match download.receive(answer).await.map_err(io_at(download.path()))? {
-                    Some(why) if download.size() < size => interruption.insert(why).clone(),
-                    _ => return Ok(()),
-                },
+            let wanted = Resource { offset: download.size(), compress, ..Resource::new(&blob, "*/*") };
+            let why = match self.open(&wanted).await {
+                Ok(answer) => {
+                    // Another registry may give a compressed layer the same header.
+                    let received = match compress {
+                        true => download.receive(compressed::decode(answer).map_err(io_at(download.path()))?).await,
+                        false => download.receive(answer).await,
+                    };
+                    match received.map_err(io_at(download.path()))? {
+                        Some(why) if download.size() < layer.size => interruption.insert(why).clone(),
+                        _ => return Ok(()),
+                    }
+                }
                 Err(error) => match (&interruption, &error) {
                     (Some(why), PullError::Unreachable { detail, .. }) => {
                         format!("{why}, and resuming failed: {detail}")
@@ -565,7 +576,11 @@ impl Pull<'_> {
         match &mut self.from {
             Source::Remote(remote) => remote.ask(wanted).await,
             Source::Cluster(client) => {
-                let query = if wanted.offset > 0 { format!("?offset={}", wanted.offset) } else { String::new() };
+                let query = match (wanted.offset, wanted.compress) {
+                    (0, false) => String::new(),
+                    (offset, false) => format!("?offset={offset}"),
+                    (offset, true) => format!("?offset={offset}&encoding={}", compressed::ENCODING),
+                };
                 let path = format!("/v2/{}/{}{query}", self.repository, wanted.path);
                 let answer = client.stream(Method::GET, &path, wanted.accept, None).await;
                 answer.map_err(|error: ClientError| self.unreachable(chain(&error)))
@@ -625,7 +640,7 @@ const INDICES_MAX: usize = 4;
 /// What lies under a manifest's address.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Document {
+pub(crate) enum Document {
     Index(Index),
     Manifest(Manifest),
 }

@@ -77,13 +77,15 @@ pub(crate) struct Resource<'a> {
     pub(crate) head: bool,
     /// How much of it is here already. An answer may begin at zero all the same.
     pub(crate) offset: u64,
+    /// Whether the cluster's registry may compress it.
+    pub(crate) compress: bool,
     /// Whether a busy registry is asked again.
     pub(crate) patient: bool,
 }
 
 impl<'a> Resource<'a> {
     pub(crate) fn new(path: &'a str, accept: &'a str) -> Self {
-        Self { path, accept, head: false, offset: 0, patient: true }
+        Self { path, accept, head: false, offset: 0, compress: false, patient: true }
     }
 }
 
@@ -198,7 +200,7 @@ impl<'a> Remote<'a> {
 
     /// Asks for something below the repository; any status but a refusal that a credential could turn is an answer.
     pub(crate) async fn ask(&mut self, wanted: &Resource<'_>) -> Result<Response<Incoming>, PullError> {
-        let Resource { path, accept, head, offset, patient } = *wanted;
+        let Resource { path, accept, head, offset, compress: _, patient } = *wanted;
         let Endpoint { authority, base, .. } = &self.endpoint;
         let url = format!("{}://{authority}{base}/{}/{path}", self.endpoint.scheme(), self.repository);
         let url: Uri = url.parse().map_err(|err| self.unreachable(format!("invalid URL `{url}`: {err}")))?;

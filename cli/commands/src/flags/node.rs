@@ -87,9 +87,9 @@ pub(crate) struct NodeArgs {
     /// YAML file that configures registry mirrors, CAs, credentials, signature keys and image garbage collection
     #[arg(long, value_name = "FILE")]
     registry_config: Option<PathBuf>,
-    /// Where to compile programs: on this machine, or on the control node to save local resources
+    /// Where to compile programs: on this machine, on a control node, or (auto) large ones once for the cluster
     #[cfg(feature = "compiler")]
-    #[arg(long, value_name = "WHERE", default_value = "here")]
+    #[arg(long, value_name = "WHERE", default_value = "auto")]
     compile: CompileWhere,
     #[command(flatten)]
     logs: NodeLogArgs,
@@ -105,6 +105,8 @@ pub(crate) struct NodeArgs {
 #[cfg(feature = "compiler")]
 #[derive(Clone, Copy, clap::ValueEnum)]
 enum CompileWhere {
+    /// A control node for large programs that several nodes can share, and otherwise this machine
+    Auto,
     /// This machine
     Here,
     /// The control node
@@ -176,13 +178,17 @@ impl NodeArgs {
 
     #[cfg(feature = "compiler")]
     pub(crate) fn compiles_here(&self) -> bool {
-        matches!(self.compile, CompileWhere::Here)
+        !matches!(self.compile, CompileWhere::ControlNode)
     }
 
     /// Selects where the node's programs are compiled.
     #[cfg(feature = "compiler")]
     pub(crate) fn choose_compiler(&self, node: Builder, limits: &CompileArgs) -> Builder {
         let dhow_node::CompilerLimits { memory_bytes, time } = limits.limits();
-        if self.compiles_here() { node.compile_limits(memory_bytes, time) } else { node.compile_on_control_node() }
+        match self.compile {
+            CompileWhere::Auto => node.compile_limits(memory_bytes, time),
+            CompileWhere::Here => node.compile_limits(memory_bytes, time).compile_only_here(),
+            CompileWhere::ControlNode => node.compile_on_control_node(),
+        }
     }
 }

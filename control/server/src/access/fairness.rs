@@ -5,9 +5,10 @@ use crate::access::Access;
 use crate::protocol::response::ApiResponse;
 use dhow_api::status::{ApiError, Details, Reason};
 use dhow_gate::audit::is_long;
+use dhow_gate::authorize::COMPILED_PATH;
 use dhow_gate::fairness::{Entry, FLOW_RESOURCES, Flows, Seats};
 use dhow_gate::write::View;
-use dhow_gate::{RequestInfo, User, Verb};
+use dhow_gate::{RequestInfo, Target, User, Verb};
 use dhow_metrics::{Labels, Page};
 use dhow_store::{Filter, From, WatchItem};
 use dhow_tasks::Shares;
@@ -123,7 +124,11 @@ impl Fairness {
         let free = Seat { taken: None, names: None };
         // Whoever has a shell in a pod, or follows a log, would keep a seat for hours.
         let is_stream = is_long(info) && info.verb != Verb::Watch;
-        let Some(class) = now.flows.classify(user, info).filter(|_| !is_stream) else { return Ok(free) };
+        // So would a node that waits for the compiler, which has its own queue.
+        let awaits_code = matches!(&info.target, Target::Path(path) if path.starts_with(COMPILED_PATH));
+        let Some(class) = now.flows.classify(user, info).filter(|_| !is_stream && !awaits_code) else {
+            return Ok(free);
+        };
         if now.flows.levels()[class.level].settings.is_none() {
             return Ok(free);
         }

@@ -69,7 +69,7 @@ pub(super) async fn warning(
     repository: &str,
     reference: &str,
 ) -> Result<Option<String>, ApiError> {
-    if repository.split('/').take(2).any(|part| part == DEVELOPMENT) {
+    if is_for_development(repository) {
         return Ok(None);
     }
     let uses = Uses::read(images).await?;
@@ -87,6 +87,11 @@ pub(super) async fn warning(
     Ok(Some(format!(
         "image `{repository}{separator}{reference}` is used by {names}; new Pods and rollbacks may fail until you push it again"
     )))
+}
+
+/// Returns whether a repository holds the builds of `dhow dev`.
+pub(super) fn is_for_development(repository: &str) -> bool {
+    repository.split('/').take(2).any(|part| part == DEVELOPMENT)
 }
 
 /// Names the workloads to which objects belong, as far as a user may see them.

@@ -109,7 +109,7 @@ pub(crate) async fn handle(
 /// What is Dhow's own: joining, certificates, members, backups, compiled code, buckets, statuses of many pods.
 async fn own(app: &Arc<App>, user: &User, rest: &str, request: Request<RequestBody>) -> Result<ApiResponse, ApiError> {
     if let Some(digest) = rest.strip_prefix("compiled/") {
-        return compiled::handle(&app.compiled, &app.images.registry, user, digest, request).await;
+        return compiled::handle(&app.images, user, digest, request).await;
     }
     if rest == "restore" {
         return backup::upload(app.volumes(), request).await;

@@ -74,6 +74,7 @@ pub(super) fn spawn_background(app: &App, background: &Tasks) {
     background.spawn("feeds", feed::follow(app.feeds.clone()));
     background.spawn("expiry sweep", expiry::sweep(app.store.clone()));
     background.spawn("images", images::follow(app.images.clone()));
+    background.spawn("pushed images", images::compiled::prepare_pushed(app.images.clone()));
     background.spawn("image sweep", images::sweep(app.images.clone()));
     background.spawn("backups", backup::schedule::run(app.backups.clone(), app.images.clone(), app.volumes()));
     background.spawn("restore", backup::restore::awaited::run(app.backups.clone(), app.volumes()));

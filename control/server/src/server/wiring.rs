@@ -100,7 +100,7 @@ pub(super) fn build(
     let registry = Registry::open(&registry_dir).map_err(|source| ServerError::Io { path: registry_dir, source })?;
     let certs = Arc::new(Certs::new((kept.ca, kept.record), request, own, endpoint.clone())?);
     let compiled_dir = config.data_dir.join("compiled");
-    let compiled = Compiled::open(compiled_dir.clone(), config.compile.clone(), certs.clone())
+    let compiled = Compiled::open(compiled_dir.clone(), config.compile.clone(), registry.clone())
         .map_err(|source| ServerError::Io { path: compiled_dir, source })?;
 
     let log_searches = Shares::new(log_search::SEARCHES_MAX);
@@ -170,9 +170,8 @@ fn app_of(config: &Config, base: Base) -> App {
         access: Arc::new(Access::new(store.clone(), certs.clone(), issuers)),
         aggregation: Arc::new(Aggregation::new(certs.clone(), streams.clone(), admission.clone())),
         metrics: Arc::new(Metrics::new(certs.clone(), streams.clone(), membership.member.url())),
-        images: Arc::new(Images { store: store.clone(), membership: membership.clone(), registry }),
+        images: Arc::new(Images { store: store.clone(), membership: membership.clone(), registry, compiled }),
         feeds: Arc::new(Feeds::new(store.clone())),
-        compiled: Arc::new(compiled),
         examinations: Default::default(),
         unsent: Default::default(),
         endpoint,

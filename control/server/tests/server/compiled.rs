@@ -1,14 +1,18 @@
-//! Compiled code for agents without a compiler.
+//! Compiled code for agents, and the compression of code and layers.
 
-use crate::rig::{admin, anywhere, dial, nobody, node};
+use crate::rig::{admin, anywhere, dial, nobody, node, push};
 use bytes::Bytes;
 use dhow_client::{Client, Response};
+use dhow_image::compressed;
 use dhow_pki::{CodeStatement, verify_code};
-use dhow_server::{Compile, CompileJob, CompileRefusal, Config, Server};
+use dhow_server::{Compile, CompileJob, CompileRefusal, Config, Join, Server};
+use dhow_testing::Deadline;
 use http::Method;
+use http_body_util::BodyExt;
+use serde_json::json;
 use sha2::{Digest, Sha256};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -154,4 +158,137 @@ async fn a_silent_upload_delays_no_other_program() {
     assert_eq!(vouched(&server, &program, &answer.unwrap()), b"margorp"[..]);
     drop(silent);
     server.stop().await;
+}
+
+/// A program that counts as large, and shrinks when it is compressed.
+static LARGE: LazyLock<Vec<u8>> = LazyLock::new(|| (0..3_u32 << 20).map(|n| (n % 251 + n / 70_000) as u8).collect());
+
+async fn add_node(server: &Server, name: &str, compile: &str, settings: &str) {
+    let annotations = json!({"dhow.dev/compile": compile, "dhow.dev/code-settings": settings});
+    let object = json!({"metadata": {"name": name, "annotations": annotations}});
+    node(server, name).create("/api/v1/nodes", &object).await.unwrap();
+}
+
+/// Returns the status, the bytes that were sent, and the plain body.
+async fn download(client: &Client, path: &str) -> (u16, usize, Bytes) {
+    let (head, body) = client.stream(Method::GET, path, "*/*", None).await.unwrap().into_parts();
+    let sent = body.collect().await.unwrap().to_bytes();
+    let (status, length) = (head.status.as_u16(), sent.len());
+    let plain = compressed::decode(http::Response::from_parts(head, http_body_util::Full::new(sent))).unwrap();
+    (status, length, plain.into_body().collect().await.unwrap().to_bytes())
+}
+
+#[tokio::test]
+async fn a_node_with_a_compiler_gets_code_only_if_another_node_shares_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path(), Some(backwards(Arc::default()))).await;
+    let agent = node(&server, "n1");
+    let optional = async |program: &'static [u8]| {
+        let path = format!("{}?settings=1-x&optional=true", digest(program));
+        ask(&agent, Method::POST, &path, program).await.status.as_u16()
+    };
+    for (name, settings, expected) in [("n1", "1-x", 409), ("n2", "1-y", 409), ("n3", "", 409), ("n4", "1-x", 200)] {
+        add_node(&server, name, "here", settings).await;
+        assert_eq!(optional(b"program").await, expected, "{name}");
+    }
+    assert_eq!(optional(b"down").await, 409, "a fault of the control node leaves the work to the node");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn a_pushed_program_is_compiled_unasked_and_travels_compressed() {
+    let dir = tempfile::tempdir().unwrap();
+    let asked = Arc::new(Mutex::new(Vec::new()));
+    let server = start(dir.path(), Some(backwards(asked.clone()))).await;
+    let (admin, agent, program) = (admin(&server), node(&server, "n1"), digest(&LARGE));
+    add_node(&server, "n1", "control-node", "1-x").await;
+    add_node(&server, "n2", "here", "1-y").await;
+    push(&admin, "small", "1", b"program").await;
+    push(&admin, "dhow-dev/a", "1", &LARGE[1..]).await;
+    push(&admin, "large", "1", &LARGE).await;
+    let is_done = || {
+        let names = std::fs::read_dir(dir.path().join("compiled")).unwrap().map(|entry| entry.unwrap().file_name());
+        names.filter(|name| name.to_string_lossy().contains("zstd")).count() == 2
+    };
+    let deadline = Deadline::new("the compressed program and its code");
+    while !is_done() {
+        deadline.check();
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    assert_eq!(*asked.lock().unwrap(), ["1-x"]);
+    let code: Vec<u8> = LARGE.iter().rev().copied().collect();
+    let layer_path = format!("/v2/large/blobs/{program}?");
+    let code_path = format!("/dhow/v1/compiled/{program}?settings=1-x&");
+    for (client, path, whole) in [(&admin, layer_path, &*LARGE), (&agent, code_path, &code)] {
+        for (offset, status) in [(0, 200), (1_234_567, 206)] {
+            let (found, sent, plain) = download(client, &format!("{path}offset={offset}&encoding=zstd")).await;
+            assert!(found == status && sent < 100_000 && plain == whole[offset..], "{path} {offset}: {found}, {sent}");
+        }
+        assert_eq!(download(client, &path).await.1, whole.len(), "a released agent gets plain bytes");
+    }
+    let answer = ask(&agent, Method::GET, &format!("{program}?settings=%2Bzstd"), b"").await;
+    assert_eq!(answer.status, 400, "a node cannot read layers as code");
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn an_upload_may_be_compressed_within_the_limit_of_a_program() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path(), Some(backwards(Arc::default()))).await;
+    let (agent, program) = (node(&server, "n1"), digest(b"program"));
+    let answer = ask(&agent, Method::POST, &format!("{program}?settings=1-x&source=registry"), b"").await;
+    assert_eq!(answer.headers["accept-encoding"], "zstd");
+    let huge = compressed::compress_piece(&vec![0; 1 << 20]).unwrap().repeat(257);
+    for (body, status) in
+        [(huge, 413), (b"program".to_vec(), 400), (compressed::compress_piece(b"program").unwrap(), 200)]
+    {
+        let answer = ask(&agent, Method::POST, &format!("{program}?settings=1-x&source=zstd"), body.leak()).await;
+        assert_eq!(answer.status, status, "{:?}", answer.body);
+    }
+    assert_eq!(std::fs::read_dir(dir.path().join("compiled")).unwrap().count(), 1);
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_share_one_compilation_and_outlast_its_member() {
+    let dirs = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let asked = [(); 3].map(|()| Arc::new(Mutex::new(Vec::new())));
+    let mut servers: Vec<Server> = Vec::new();
+    for (number, (dir, asked)) in dirs.iter().zip(&asked).enumerate() {
+        let name = format!("m{number}");
+        let mut config = crate::trio::config(dir.path(), &name, anywhere());
+        config.compile = Some(backwards(asked.clone()));
+        if let Some(first) = servers.first() {
+            config.join =
+                Some(Join { server: first.url(), token: first.create_member_token(Some(&name)).await.unwrap() });
+        }
+        servers.push(Server::start(config).await.unwrap());
+    }
+    let compile_on_all = async |servers: &[Server], program: &str| {
+        for server in servers {
+            let path = format!("{}?settings=1-x&source=registry", digest(program.as_bytes()));
+            let answer = ask(&admin(server), Method::POST, &path, b"").await;
+            assert_eq!(vouched(server, &digest(program.as_bytes()), &answer).len(), program.len());
+        }
+    };
+    // The members may still be dialing each other, and then choose differently.
+    let deadline = Deadline::new("one compilation for all members");
+    for round in 0.. {
+        deadline.check();
+        let program: &str = format!("program {round}").leak();
+        for (server, asked) in servers.iter().zip(&asked) {
+            push(&admin(server), "app", "1", program.as_bytes()).await;
+            asked.lock().unwrap().clear();
+        }
+        compile_on_all(&servers, program).await;
+        let counts = asked.each_ref().map(|asked| asked.lock().unwrap().len());
+        if counts.iter().sum::<usize>() == 1 {
+            servers.remove(counts.iter().position(|count| *count == 1).unwrap()).stop().await;
+            compile_on_all(&servers, program).await;
+            break;
+        }
+    }
+    for server in servers {
+        server.stop().await;
+    }
 }

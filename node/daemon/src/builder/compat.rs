@@ -83,6 +83,7 @@ fn builder(config: Config, options: StartOptions) -> Builder {
         settings: Settings {
             labels,
             interfaces,
+            shares_code: false,
             code,
             allow_file_images,
             file_image_dirs,

@@ -88,6 +88,13 @@ impl Builder {
         self
     }
 
+    /// Makes a node with a compiler take no code from control nodes (`--compile here`). By default, it takes that of
+    /// large programs, which are then compiled once for the cluster.
+    pub fn compile_only_here(mut self) -> Self {
+        self.settings.shares_code = false;
+        self
+    }
+
     /// Limits the memory in bytes and the time of a compiler on this node (`--compile-memory`, `--compile-timeout`).
     /// `None` keeps the default: 2 GiB and 5 minutes, or more for a large program.
     pub fn compile_limits(mut self, memory_bytes: Option<u64>, time: Option<Duration>) -> Self {

@@ -30,6 +30,8 @@ use crate::volumes::features;
 
 /// Asks for a response without the status that was just sent.
 pub(crate) const ONLY_METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1,application/json";
+/// The query that asks for a response without a body. Earlier releases ignore it.
+const NO_BODY: &str = "?view=none";
 const REGISTER_RETRY: Backoff = Backoff::from_ms(100, 5_000);
 
 /// The operating system that every node reports, so that charts which select `kubernetes.io/os: linux` are scheduled.
@@ -69,8 +71,10 @@ pub(crate) struct Registration {
     pub(crate) announced_new_formats: bool,
     /// The report on updates, unless the updater writes it.
     pub(crate) fixed_report: Option<String>,
-    /// Where its programs are compiled, as a value of `--compile`.
+    /// The value of the annotation that says whether it has a compiler.
     pub(crate) compile: &'static str,
+    /// The settings of the code that it takes from control nodes, if any.
+    pub(crate) code_settings: String,
     /// Where its QUIC endpoint answers, on the node's own address.
     pub(crate) quic: watch::Receiver<SocketAddr>,
     pub(crate) capacity: Capacity,
@@ -155,6 +159,7 @@ impl Registration {
             false => json!(self.volume_features),
         };
         annotations[dhow_runtime_contract::code::COMPILE_ANNOTATION] = self.compile.into();
+        annotations[dhow_runtime_contract::code::SETTINGS_ANNOTATION] = self.code_settings.as_str().into();
         annotations["dhow.dev/build"] = dhow_metrics::process::build().into();
         if let Some(report) = &self.fixed_report {
             annotations[dhow_fleet::REPORT_ANNOTATION] = json!(report);

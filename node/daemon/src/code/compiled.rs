@@ -1,4 +1,4 @@
-//! Fetches compiled code from a control node, for an agent that has no compiler or is configured not to use it.
+//! Fetches compiled code from a control node.
 //!
 //! The agent requests code by digest and settings. If the control node has not compiled the program yet, and its
 //! registry lacks it, the agent uploads it. The request uses the agent's connection, but the code is trusted only
@@ -7,16 +7,18 @@
 //! Before an update, [`prepare_for`] gets the code that the new version needs.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
 use bytes::Bytes;
 use dhow_client::{Body, Client, ClientError};
-use dhow_engine::{CodeNeeds, CodeRequest, CodeSettings, CompiledCode, Engine, NotCompiled, RemoteCompiler};
-use dhow_image::{Download, Downloads};
+use dhow_engine::{CodeNeeds, CodeRequest, CodeSettings, CompiledCode, Engine, Need, NotCompiled, RemoteCompiler};
+use dhow_image::{Download, Downloads, compressed};
 use dhow_pki::{CodeStatement, verify_code};
 use dhow_types::Chain;
+use http::header::ACCEPT_ENCODING;
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::{BodyExt, Limited};
 use serde_json::Value;
@@ -28,6 +30,8 @@ const CODE_BYTES_MAX: u64 = 1 << 30;
 const REFUSAL_BYTES_MAX: usize = 64 << 10;
 /// How often it is asked when a control node cannot be reached or cannot serve: another one is called then.
 const ATTEMPTS_MAX: usize = 3;
+/// The time in which a control node must say whether it has code, if the node could compile the program instead.
+const LOOKUP_MAX: Duration = Duration::from_secs(5);
 /// The time in which another version must report its settings. It takes milliseconds.
 const SETTINGS_MAX: Duration = Duration::from_secs(30);
 
@@ -59,7 +63,7 @@ pub(crate) fn by_control_node(
 
 /// Caches the code that the verified `binary` needs for the node's Pods, whose images have these digests.
 pub(crate) async fn prepare_for(engine: &Engine, digests: &BTreeSet<String>, binary: &Path) -> Result<(), String> {
-    let cannot_run = |error: std::io::Error| format!("cannot run the new binary: {error}");
+    let cannot_run = |error: io::Error| format!("cannot run the new binary: {error}");
     let binary = std::path::absolute(binary).map_err(cannot_run)?;
     let mut command = tokio::process::Command::new(&binary);
     command.arg(CodeNeeds::VERB).stdin(Stdio::null()).kill_on_drop(true);
@@ -103,10 +107,12 @@ async fn fetch_for(
     let mut download = downloads.open(&code, CODE_BYTES_MAX).await.map_err(|error| unusable(error.to_string()))?;
     let mut has_begun = false;
     let headers = loop {
-        let path = format!("{code}&namespace={}&offset={}", wanted.namespace, download.size());
+        let offset = download.size();
+        let path = format!("{code}&namespace={}&offset={offset}&encoding={}", wanted.namespace, compressed::ENCODING);
         let failure = match request(client, wanted, &path).await {
             Ok(answer) => {
                 let headers = answer.headers().clone();
+                let answer = compressed::decode(answer).map_err(|error| unusable(error.to_string()))?;
                 match download.receive(answer).await.map_err(|error| unusable(error.to_string()))? {
                     Some(why) => unusable(format!("its download {why}")),
                     None => break headers,
@@ -125,21 +131,42 @@ async fn fetch_for(
 
 /// Returns a response with code, after having the program compiled if necessary.
 async fn request(client: &Client, wanted: &CodeRequest, path: &str) -> Result<http::Response<Body>, Refusal> {
-    let mut answer = ask(client, Method::GET, path, None).await?;
+    let lookup = ask(client, Method::GET, path, None);
+    let (mut answer, path) = match wanted.need {
+        Need::Required => (lookup.await?, path.to_owned()),
+        // A node that is offline compiles for itself, and has nothing to report.
+        Need::Optional | Need::IfReady => match tokio::time::timeout(LOOKUP_MAX, lookup).await {
+            Ok(Ok(answer)) => (answer, format!("{path}&optional=true")),
+            _ => return Err(Refusal::Other(NotCompiled::Declined)),
+        },
+    };
     if answer.status() == StatusCode::NOT_FOUND {
+        if wanted.need == Need::IfReady {
+            return Err(Refusal::Other(NotCompiled::Declined));
+        }
         wanted.compiling.notify_one();
         answer = ask(client, Method::POST, &format!("{path}&source=registry"), None).await?;
     }
     // A control node of an earlier release takes that request for an empty upload.
     if matches!(answer.status(), StatusCode::NOT_FOUND | StatusCode::BAD_REQUEST) {
-        let program = tokio::fs::read(&wanted.wasm).await;
+        let compress = answer.headers().get(ACCEPT_ENCODING).is_some_and(|value| value == compressed::ENCODING);
+        let program = read_program(wanted.wasm.clone(), compress).await;
         let program = program.map_err(|error| failed(format!("cannot read the program: {error}")))?;
-        answer = ask(client, Method::POST, path, Some(program.into())).await?;
+        let path = if compress { format!("{path}&source={}", compressed::ENCODING) } else { path };
+        answer = ask(client, Method::POST, &path, Some(program.into())).await?;
     }
     match answer.status() {
         StatusCode::OK | StatusCode::PARTIAL_CONTENT => Ok(answer),
         status => Err(refusal(status, answer.into_body()).await),
     }
+}
+
+async fn read_program(wasm: PathBuf, compress: bool) -> io::Result<Vec<u8>> {
+    let read = move || {
+        let program = std::fs::read(wasm)?;
+        if compress { compressed::compress_piece(&program) } else { Ok(program) }
+    };
+    dhow_tasks::spawn_blocking(read).await.map_err(io::Error::other)?
 }
 
 /// Asks a control node; the next one if that one cannot serve.
@@ -170,6 +197,7 @@ async fn refusal(status: StatusCode, body: Body) -> Refusal {
     let tree: Value = serde_json::from_slice(&body).unwrap_or_default();
     let message = tree["message"].as_str().map_or_else(|| status.to_string(), str::to_owned);
     match status {
+        StatusCode::CONFLICT => Refusal::Other(NotCompiled::Declined),
         StatusCode::NOT_ACCEPTABLE => Refusal::Settings(message),
         StatusCode::UNPROCESSABLE_ENTITY | StatusCode::PAYLOAD_TOO_LARGE => {
             Refusal::Other(NotCompiled::Refused(message))

@@ -30,6 +30,8 @@ pub(crate) struct Settings {
     pub(crate) labels: BTreeMap<String, String>,
     pub(crate) interfaces: Vec<HostInterface>,
     pub(crate) compile: Compile,
+    /// Whether a node with a compiler also takes code from control nodes.
+    pub(crate) shares_code: bool,
     pub(crate) code: Code,
     pub(crate) allow_file_images: bool,
     pub(crate) file_image_dirs: Vec<PathBuf>,
@@ -61,6 +63,7 @@ impl Settings {
             labels: BTreeMap::new(),
             interfaces: Vec::new(),
             compile: Compile::ControlNode,
+            shares_code: true,
             code: Code::default(),
             allow_file_images: false,
             file_image_dirs: Vec::new(),

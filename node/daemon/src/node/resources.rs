@@ -153,14 +153,14 @@ pub(super) fn start_engine(
     layout: &Layout,
     downloads: Downloads,
 ) -> Result<Engine, NodeError> {
-    let compiler = match config.compile.clone() {
-        Compile::Here(compiler) => compiler,
-        Compile::ControlNode => {
-            Compiler::Remote(by_control_node(control.client.clone(), control.trusted.subscribe(), downloads))
-        }
+    let remote = by_control_node(control.client.clone(), control.trusted.subscribe(), downloads);
+    let (compiler, cluster_compiler) = match config.compile.clone() {
+        Compile::Here(compiler) => (compiler, config.shares_code.then_some(remote)),
+        Compile::ControlNode => (Compiler::Remote(remote), None),
     };
     Ok(Engine::new(dhow_engine::Config {
         compiler,
+        cluster_compiler,
         code: config.code,
         keep_other_code: matches!(config.updates, Updates::On(..)),
         interfaces: config.interfaces.clone(),

@@ -356,6 +356,8 @@ impl StartUp {
         quic: watch::Receiver<SocketAddr>,
         refused: watch::Sender<bool>,
     ) -> Registration {
+        let has_compiler = matches!(self.config.compile, Compile::Here(_));
+        let takes_code = !has_compiler || self.config.shares_code;
         Registration {
             client: self.control.client.clone(),
             node: self.member.name.clone(),
@@ -365,7 +367,8 @@ impl StartUp {
             volume_features: features::announced(&pods.containers.mounter.shares),
             volumes: self.engine.volumes().clone(),
             announced_new_formats: self.engine.volumes().allows_new_formats(),
-            compile: if matches!(self.config.compile, Compile::ControlNode) { "control-node" } else { "here" },
+            compile: if has_compiler { "here" } else { dhow_runtime_contract::code::NO_COMPILER },
+            code_settings: if takes_code { self.config.code.best_settings().to_string() } else { String::new() },
             quic,
             capacity: self.capacity.clone(),
             allocatable_pods: pods.allocatable_pods.subscribe(),

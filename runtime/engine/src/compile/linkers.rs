@@ -200,6 +200,11 @@ pub(crate) fn settings(wasi: Wasi, target: &Target) -> wasmtime::Result<wasmtime
     if target.processor == Processor::HostQuick {
         config.strategy(wasmtime::Strategy::Winch);
     }
+    #[cfg(feature = "compiler")]
+    if target.processor == Processor::X86V3 {
+        // SAFETY: the code records these features, and Wasmtime refuses to load it on a processor that lacks one.
+        unsafe { config.cranelift_flag_enable("x86-64-v3") };
+    }
     config.wasm_features(OF_WASI_0_3_1 | WIDE_ARITHMETIC, true);
     if target.format == CodeFormat::First {
         // Those agents were built without the runtime functions that these features call.

@@ -1,9 +1,11 @@
 //! Loads each program once: from memory, from the cache on disk, or by compiling it.
 //!
 //! A large program is first compiled with Winch, which takes a seventh of Cranelift's time. A background task then
-//! optimizes it and hands the result to its containers. Only optimized code is kept on disk.
+//! optimizes it and hands the result to its containers. Only optimized code is kept on disk. Before each of these two
+//! steps, the node tries to get the cluster's code instead (`remote`).
 
 pub(crate) mod prepare;
+mod remote;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -15,26 +17,22 @@ use dhow_tasks::Shares;
 use dhow_types::Chain;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-use tokio::sync::{Notify, OwnedMutexGuard, mpsc, oneshot};
+use tokio::sync::{OwnedMutexGuard, mpsc, oneshot};
 
 use crate::compile::account::CompileAccount;
 use crate::compile::cache::{Cache, CodeFile};
 use crate::compile::go;
-use crate::compile::linkers::EngineFamily;
 use crate::compile::process::Compiler;
 use crate::compile::program::{Linked, LoadError, Optimization, Program};
 use crate::compile::progress::{CompileStage, Progress};
 use crate::compile::queue::{CompileJob, CompileQueue, Size};
-use crate::compile::remote_compiler::{CodeRequest, CompiledCode, NotCompiled, RemoteCompiler};
-use crate::compile::target::CodeSettings;
+use crate::compile::remote_compiler::{Need, RemoteCompiler};
 
 /// The pause before each attempt to optimize, in which the program starts and serves its first requests undisturbed.
 const OPTIMIZE_AFTER: Duration = Duration::from_secs(2);
 /// Maximum failures of an optimization for reasons outside the program, such as a full disk. After that the program
 /// keeps its quick code until it is loaded again.
 const OPTIMIZE_FAILURES_MAX: u32 = 3;
-/// The longest wait for new code if the cache has that of an earlier patch of Wasmtime.
-const USE_EARLIER_AFTER: Duration = Duration::from_secs(3);
 /// Programs that are read from the cache on disk at a time, each on one of the guests' file threads. Others wait.
 const READS_MAX: usize = 8;
 
@@ -49,11 +47,14 @@ pub struct LoadOptions {
     pub account: Option<CompileAccount>,
     /// Whether it is the runtime of many images. That is compiled so rarely that quick code is only the fallback.
     pub is_shared: bool,
+    /// Whether no other node is likely to run it, so that the cluster's compiler would save nothing.
+    pub is_local: bool,
 }
 
 /// The programs of a node.
 pub(crate) struct Loader {
     cache: Cache,
+    cluster_compiler: Option<RemoteCompiler>,
     queue: Arc<CompileQueue>,
     reads: Shares,
     /// Programs by digest, as long as something uses them.
@@ -109,12 +110,14 @@ struct Source {
     namespace: String,
     account: Option<CompileAccount>,
     is_shared: bool,
+    is_local: bool,
 }
 
 impl Loader {
-    pub(crate) fn new(cache: Cache, runtime: Handle) -> Arc<Self> {
+    pub(crate) fn new(cache: Cache, cluster_compiler: Option<RemoteCompiler>, runtime: Handle) -> Arc<Self> {
         Arc::new(Self {
             cache,
+            cluster_compiler,
             queue: CompileQueue::new(),
             reads: Shares::new(READS_MAX),
             slots: Mutex::default(),
@@ -132,10 +135,16 @@ impl Loader {
         self: &Arc<Self>,
         wasm: &Path,
         digest: &str,
-        LoadOptions { namespace, observer, account, is_shared }: LoadOptions,
+        LoadOptions { namespace, observer, account, is_shared, is_local }: LoadOptions,
     ) -> Result<Program, LoadError> {
-        let source =
-            Arc::new(Source { wasm: wasm.to_owned(), digest: digest.to_owned(), namespace, account, is_shared });
+        let source = Arc::new(Source {
+            wasm: wasm.to_owned(),
+            digest: digest.to_owned(),
+            namespace,
+            account,
+            is_shared,
+            is_local,
+        });
         let program = self.load_source(source.clone(), observer).await?;
         if program.inner.is_go.get().is_none() {
             let is_go = |_: &Cache, source: &Source| match go::is_go(&source.wasm) {
@@ -209,8 +218,10 @@ impl Loader {
         if let Compiler::Nowhere = self.cache.compiler() {
             return Err(LoadError::NoCompiler);
         }
-        self.blocking(source, |cache, source| cache.compiler().admit(&source.wasm)).await?;
         let size = self.blocking(source, |_, source| Size::of(&source.wasm)).await?;
+        if size == Size::Small || self.cluster_compiler_for(source).is_none() {
+            self.blocking(source, |cache, source| cache.compiler().admit(&source.wasm)).await?;
+        }
         let _turn = tokio::select! {
             biased;
             turn = self.queue.turn(&source.namespace, size, || slot.progress.report(CompileStage::Queued)) => turn,
@@ -239,32 +250,35 @@ impl Loader {
         progress: &Progress,
     ) -> Result<Program, LoadError> {
         if let Compiler::Remote(remote) = self.cache.compiler() {
-            let earlier = self.blocking(source, |cache, source| Ok(cache.find_earlier(&source.digest))).await?;
-            let fetch = self.fetch(remote, source, progress);
-            let fetched = match earlier {
-                Some(earlier) => match tokio::time::timeout(USE_EARLIER_AFTER, fetch).await {
-                    Ok(Ok(linked)) => Ok(linked),
-                    _ => Ok(earlier),
-                },
-                None => fetch.await,
-            };
-            return fetched.map(Program::of).inspect_err(|error| self.cache.note_refusal(&source.digest, error));
+            return self.required_code(remote, source, progress).await.map(Program::of);
         }
-        progress.report(CompileStage::Compiling);
         if size == Size::Large
-            && source.is_shared
-            && !self.queue.is_background_closed()
-            && let Some(linked) =
-                self.blocking(source, |cache, source| Ok(cache.try_optimizing(&source.wasm, &source.digest))).await?
+            && let Some(linked) = self.cluster_code(source, Need::IfReady).await
         {
             return Ok(Program::of(linked));
         }
-        if size == Size::Large
-            && source.account.is_none()
-            && let Some(quick) =
-                self.blocking(source, |cache, source| cache.compile_quickly(&source.wasm, &source.digest)).await?
-        {
-            return Ok(Program { inner: Arc::new(quick), optimized: Some(Arc::default()) });
+        progress.report(CompileStage::Compiling);
+        if size == Size::Large && source.is_shared && !self.queue.is_background_closed() {
+            if let Some(linked) = self.cluster_code(source, Need::Optional).await {
+                return Ok(Program::of(linked));
+            }
+            let optimize = |cache: &Cache, source: &Source| Ok(cache.try_optimizing(&source.wasm, &source.digest));
+            if let Some(linked) = self.blocking(source, optimize).await? {
+                return Ok(Program::of(linked));
+            }
+        }
+        if size == Size::Large && source.account.is_none() {
+            let quick = match self.blocking(source, compile_quickly).await {
+                Ok(Some(quick)) => return Ok(Program { inner: Arc::new(quick), optimized: Some(Arc::default()) }),
+                failed => failed,
+            };
+            // A control node may have the memory that this node lacks.
+            if !source.is_shared
+                && let Some(linked) = self.cluster_code(source, Need::Optional).await
+            {
+                return Ok(Program::of(linked));
+            }
+            quick?;
         }
         let compile = |cache: &Cache, source: &Source| {
             let job = CompileJob::default();
@@ -277,46 +291,24 @@ impl Loader {
         self.blocking(source, compile).await.map(Program::of)
     }
 
-    /// Gets the code from a control node.
-    async fn fetch(
-        self: &Arc<Self>,
-        remote: &RemoteCompiler,
-        source: &Arc<Source>,
-        progress: &Progress,
-    ) -> Result<Linked, LoadError> {
-        // A program that cannot run is refused without a request.
-        self.blocking(source, |cache, source| cache.check(&source.wasm)).await?;
-        let to = self.cache.unnamed(&source.digest);
-        let compiling = Arc::new(Notify::new());
-        let settings: Vec<CodeSettings> = self.cache.codes().iter().map(|code| code.settings()).collect();
-        let wasm = source.wasm.clone();
-        let digest = source.digest.clone();
-        let namespace = source.namespace.clone();
-        let request = CodeRequest { wasm, digest, namespace, settings, to: to.clone(), compiling: compiling.clone() };
-        let mut delivery = std::pin::pin!(remote.fetch(request));
-        let delivered = tokio::select! {
-            biased;
-            () = compiling.notified() => {
-                progress.report(CompileStage::Compiling);
-                delivery.await
-            }
-            delivered = &mut delivery => delivered,
-        };
-        let family = family_of(delivered)?;
-        self.blocking(source, move |cache, source| cache.install(&to, &source.digest, family)).await
-    }
-
     /// Replaces the quick code of a program. Holding `quick` keeps it loaded for commands that run again meanwhile.
     /// Returns the program if it is to be tried again.
     async fn optimize(self: &Arc<Self>, source: &Arc<Source>, slot: &Slot, quick: Program) -> Option<Program> {
         let mut failures = 0;
+        let mut may_ask = true;
         let optimized = loop {
             tokio::time::sleep(OPTIMIZE_AFTER).await;
+            if std::mem::take(&mut may_ask)
+                && !is_abandoned(&quick)
+                && !self.queue.is_background_closed()
+                && let Some(linked) = self.cluster_code(source, Need::Optional).await
+            {
+                break Ok(Program::of(linked));
+            }
             let turn = self.queue.background_turn(&source.namespace).await;
             {
-                // A server without containers has been replaced by a newer version.
                 let mut loaded = slot.program.lock().await;
-                if quick.is_server() && Arc::strong_count(&quick.inner) == 1 {
+                if is_abandoned(&quick) {
                     *loaded = WeakProgram::default();
                     self.sources.lock().remove(&source.digest);
                     return None;
@@ -426,16 +418,14 @@ async fn loaded_again(slot: &Slot, quick: Program) -> Option<Program> {
     }
 }
 
-/// Interprets the answer of a remote compiler.
-fn family_of(delivered: Result<CompiledCode, NotCompiled>) -> Result<EngineFamily, LoadError> {
-    let delivered = delivered.map_err(|error| match error {
-        NotCompiled::Refused(detail) => LoadError::Compile { detail },
-        NotCompiled::Failed(why) => LoadError::NotCompiled { why },
-    })?;
-    EngineFamily::of_suffix(&delivered.kind).ok_or_else(|| {
-        let detail = format!("its kind `{}` is unknown to this node", delivered.kind);
-        LoadError::Unfit { detail }
-    })
+/// Returns whether a server has no containers, as after its replacement by a newer version.
+fn is_abandoned(quick: &Program) -> bool {
+    quick.is_server() && Arc::strong_count(&quick.inner) == 1
+}
+
+fn compile_quickly(cache: &Cache, source: &Source) -> Result<Option<Linked>, LoadError> {
+    cache.compiler().admit(&source.wasm)?;
+    cache.compile_quickly(&source.wasm, &source.digest)
 }
 
 fn aborted(wasm: &Path) -> LoadError {

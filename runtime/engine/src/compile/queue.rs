@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use dhow_runtime_contract::code::LARGE_PROGRAM_BYTES;
 use dhow_tasks::{Share, Shares};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -16,8 +17,6 @@ use tokio::sync::Notify;
 use crate::compile::limits::has_raised_limits;
 use crate::compile::program::LoadError;
 
-/// The file size from which a program is large. Optimizing takes about one processor second for each MiB.
-const LARGE_PROGRAM_BYTES: u64 = 2 << 20;
 /// Compilers of one lane. A namespace has at most one, so that its costliest program does not delay another namespace.
 const LANE_COMPILERS_MAX: usize = 2;
 

@@ -1,4 +1,4 @@
-//! Gets compiled code from another machine, for nodes without a compiler.
+//! Gets compiled code from another machine, so that a node need not compile a program itself.
 
 use std::fmt;
 use std::future::Future;
@@ -22,8 +22,20 @@ pub struct CodeRequest {
     pub settings: Vec<CodeSettings>,
     /// The file that the code is to be in, in a directory of the engine's own.
     pub to: PathBuf,
+    pub need: Need,
     /// To be notified when the program has to be compiled, and is not just fetched.
     pub compiling: Arc<Notify>,
+}
+
+/// How much a node depends on a remote compiler.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need {
+    /// The node has no compiler.
+    Required,
+    /// The node can compile the program itself, so the remote compiler may decline.
+    Optional,
+    /// The node does not wait for a compilation.
+    IfReady,
 }
 
 /// Code that has come.
@@ -40,6 +52,8 @@ pub enum NotCompiled {
     Refused(String),
     /// Nobody could be asked, or what came cannot be believed.
     Failed(String),
+    /// A node with a compiler is to use that, and nothing is wrong.
+    Declined,
 }
 
 /// How code comes.

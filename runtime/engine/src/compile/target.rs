@@ -9,8 +9,9 @@ use serde::{Deserialize, Serialize};
 use crate::compile::address_space::{AddressSpace, Reservation};
 
 /// The processors that a control node compiles for. Cranelift always has the back end of its host.
-const FOR_AGENTS: [Processor; 5] = [
+const FOR_AGENTS: [Processor; 6] = [
     Processor::Architecture("x86_64"),
+    Processor::X86V3,
     Processor::Architecture("aarch64"),
     Processor::Architecture(std::env::consts::ARCH),
     Processor::Pulley(64),
@@ -36,6 +37,31 @@ impl Code {
         };
         target.settings()
     }
+
+    /// Returns the settings of the fastest such code that a remote compiler can produce for this machine.
+    pub fn best_settings(self) -> CodeSettings {
+        if self == Self::Native && is_x86_v3() { Target::own(Processor::X86V3).settings() } else { self.settings() }
+    }
+
+    /// Returns the settings to request from a remote compiler, the best first.
+    pub(crate) fn accepted_settings(self) -> Vec<CodeSettings> {
+        let mut all = vec![self.best_settings(), self.settings()];
+        all.dedup();
+        all
+    }
+}
+
+/// Returns whether this processor has all features of Cranelift's preset `x86-64-v3`.
+fn is_x86_v3() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    {
+        macro_rules! has {
+            ($($feature:tt),*) => { $(std::is_x86_feature_detected!($feature))&&* };
+        }
+        has!("sse3", "ssse3", "sse4.1", "sse4.2", "popcnt", "cmpxchg16b", "avx", "avx2", "fma", "bmi1", "bmi2", "lzcnt")
+    }
+    #[cfg(not(target_arch = "x86_64"))]
+    false
 }
 
 /// What executes the code.
@@ -47,6 +73,8 @@ pub(crate) enum Processor {
     HostQuick,
     /// Any machine of an architecture, with its baseline instructions.
     Architecture(&'static str),
+    /// Any x86-64 machine with the instructions of level 3, such as AVX2 and BMI2.
+    X86V3,
     /// Pulley, for addresses of so many bits.
     Pulley(u32),
 }
@@ -97,6 +125,7 @@ impl Target {
             Processor::Host | Processor::HostQuick => None,
             // The code calls no C library, and Wasmtime also loads it with musl.
             Processor::Architecture(name) => Some(format!("{name}-unknown-linux-gnu")),
+            Processor::X86V3 => Some("x86_64-unknown-linux-gnu".to_owned()),
             Processor::Pulley(bits) => Some(format!("pulley{bits}")),
         }
     }
@@ -106,6 +135,7 @@ impl Target {
             Processor::Host => "host".to_owned(),
             Processor::HostQuick => "quick".to_owned(),
             Processor::Architecture(name) => name.to_owned(),
+            Processor::X86V3 => "x86_64_v3".to_owned(),
             Processor::Pulley(bits) => format!("pulley{bits}"),
         };
         let suffix = if self.reservation == Reservation::Small { ".small" } else { "" };
@@ -211,8 +241,8 @@ mod tests {
 
     #[test]
     fn settings_are_text_and_say_who_can_make_them() {
-        for code in [Code::Native, Code::Pulley] {
-            let settings = code.settings();
+        let accepted = |code: Code| code.accepted_settings().into_iter().map(move |settings| (code, settings));
+        for (code, settings) in [Code::Native, Code::Pulley].into_iter().flat_map(accepted) {
             let target = settings.target().unwrap();
             assert_eq!((target.code(), settings.to_string().parse()), (code, Ok(settings)));
             assert_eq!(target.to_string().parse(), Ok(target));

@@ -6,7 +6,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use dhow_engine::{CompileLimits, CompileStage, Compiler, LoadError, LoadOptions, Program, Worker};
+use dhow_engine::{
+    CodeRequest, CompileLimits, CompileStage, CompiledCode, Compiler, LoadError, LoadOptions, Need, NotCompiled,
+    Program, RemoteCompiler, Worker,
+};
 use dhow_runtime_contract::{ContainerSpec, FaultReason};
 use tempfile::TempDir;
 use tokio::sync::mpsc;
@@ -41,10 +44,18 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
+        Self::in_cluster(None)
+    }
+
+    fn in_cluster(cluster_compiler: Option<RemoteCompiler>) -> Self {
         let control = tempfile::tempdir().unwrap();
         let (program, args) = (std::env::current_exe().unwrap(), vec![VERB.into(), control.path().into()]);
         let worker = Worker { program, args, limits: CompileLimits::default() };
-        Self { rig: Rig::with(|config| config.compiler = Compiler::Worker(worker)), control }
+        let rig = Rig::with(|config| {
+            config.compiler = Compiler::Worker(worker);
+            config.cluster_compiler = cluster_compiler;
+        });
+        Self { rig, control }
     }
 
     fn pause(&self, target: &str) {
@@ -139,6 +150,52 @@ pub(crate) async fn a_shared_runtime_gets_quick_code_only_if_optimizing_fails() 
     assert_eq!(node.compiles(), "host ");
     fs::write(node.control.path().join("host fails"), "").unwrap();
     assert!(load("b").await.unwrap().unwrap().is_quick());
+}
+
+/// A control node that behaves as the name of the program says.
+async fn control_node(wanted: CodeRequest) -> Result<CompiledCode, NotCompiled> {
+    let kind = match (wanted.digest.trim_start_matches("sha256:"), wanted.need) {
+        ("slow", Need::IfReady) => std::future::pending().await,
+        ("ready" | "local", _) | ("slow" | "later" | "runtime" | "without-winch", Need::Optional) => {
+            Compiler::InProcess.compile_for(&wanted.settings[0], &wanted.wasm, &wanted.to).unwrap()
+        }
+        ("unfit", _) => {
+            fs::write(&wanted.to, "no code").unwrap();
+            "command.cwasm".to_owned()
+        }
+        ("unsigned", _) => return Err(NotCompiled::Failed("the signature is wrong".to_owned())),
+        ("refused", _) => return Err(NotCompiled::Refused("it is too large".to_owned())),
+        _ => return Err(NotCompiled::Declined),
+    };
+    Ok(CompiledCode { kind })
+}
+
+pub(crate) async fn a_node_takes_the_code_of_its_cluster_or_else_compiles_for_itself() {
+    let tail_call = r#"(module (memory (export "memory") 1) (func $f) (func (export "_start") (return_call $f)))"#;
+    let cases = [
+        ("ready", false, ""),
+        ("later", true, "quick "),
+        ("slow", true, "quick "),
+        ("runtime", false, ""),
+        ("without-winch", false, "quick "),
+        ("declined", true, "quick host "),
+        ("unfit", true, "quick host "),
+        ("unsigned", true, "quick host "),
+        ("refused", true, "quick host "),
+        ("local", true, "quick host "),
+    ];
+    let check = async |(name, starts_quick, own_compiles)| {
+        // SAFETY: the code comes from `compile_for`, or is refused before it runs.
+        let (node, net) = (Node::in_cluster(Some(unsafe { RemoteCompiler::new(control_node) })), Net::new());
+        let wasm = large(wat(if name == "without-winch" { tail_call } else { EMPTY }));
+        let options = LoadOptions { is_shared: name == "runtime", is_local: name == "local", ..LoadOptions::default() };
+        let program = node.load_with(name, &wasm, options).0.await.unwrap().unwrap();
+        assert_eq!(program.is_quick(), starts_quick, "{name}");
+        until(|| program.is_optimized()).await;
+        assert_eq!((node.compiles().as_str(), node.cache().len()), (own_compiles, 1), "{name}");
+        assert_eq!(node.rig.start(&program, spec(&[]), net.pod(2)).wait().await.code, 0, "{name}");
+    };
+    futures_util::future::join_all(cases.map(check)).await;
 }
 
 pub(crate) async fn quick_code_is_interrupted_metered_and_limited() {

@@ -10,7 +10,7 @@ use crate::store::{MountedLayer, Parts, Unpacked};
 
 /// Returns the name of the program in `/bin` if the layers can be mounted. Otherwise they are merged, as when another
 /// tool has added one.
-pub(super) fn command_of<'a>(program: Option<&'a str>, layers: &[Descriptor]) -> Option<&'a str> {
+pub(crate) fn command_of<'a>(program: Option<&'a str>, layers: &[Descriptor]) -> Option<&'a str> {
     let directories: Vec<&String> = layers.iter().map(|it| it.annotations.get(DIRECTORY)).collect::<Option<_>>()?;
     let is_mountable = *directories.first()? == "/"
         && directories.len() <= MOUNTED_LAYERS_MAX

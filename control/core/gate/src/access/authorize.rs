@@ -184,7 +184,7 @@ pub const VOLUMES_PATH: &str = "/dhow/v1/volumes";
 pub const WORKLOADS_PATH: &str = "/dhow/v1/workloads";
 
 /// Below it agents get programs compiled.
-const COMPILED_PATH: &str = "/dhow/v1/compiled/";
+pub const COMPILED_PATH: &str = "/dhow/v1/compiled/";
 
 /// A join token opens the one door to a certificate, and nothing else.
 fn bootstrappers(user: &User, info: &RequestInfo, _: &dyn View) -> bool {

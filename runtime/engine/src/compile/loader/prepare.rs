@@ -6,12 +6,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Loader, Source, aborted, family_of};
+use super::remote::family_of;
+use super::{Loader, Source, aborted};
 use crate::compile::cache::Cache;
 use crate::compile::process::{Compiler, Worker};
 use crate::compile::program::LoadError;
 use crate::compile::queue::Size;
-use crate::compile::remote_compiler::CodeRequest;
+use crate::compile::remote_compiler;
 use crate::compile::target::{Code, CodeSettings, Target};
 
 /// The code that a binary runs on this machine. Other releases read its JSON, so fields may only be added.
@@ -100,11 +101,7 @@ impl Loader {
         let to = unnamed.clone();
         let family = match self.cache.compiler() {
             Compiler::Remote(remote) => {
-                let wasm = source.wasm.clone();
-                let digest = source.digest.clone();
-                let namespace = source.namespace.clone();
-                let request = CodeRequest { wasm, digest, namespace, settings, to, compiling: Arc::default() };
-                family_of(remote.fetch(request).await)?
+                family_of(remote.fetch(source.request(settings, to, remote_compiler::Need::Required)).await)?
             }
             Compiler::Worker(own) => {
                 let _turn = self.queue.turn(&source.namespace, size, || {}).await;

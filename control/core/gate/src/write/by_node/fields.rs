@@ -50,6 +50,7 @@ fn node_annotation(key: &str) -> Option<&'static Shape> {
     Some(match key {
         "dhow.dev/quic-address" => &Parsed(64, parse::<SocketAddr>),
         "dhow.dev/key-id" | "dhow.dev/build" | "dhow.dev/compile" => &NAME,
+        "dhow.dev/code-settings" => &WORD,
         "dhow.dev/volume-features" => &Text(16 * KIB),
         INGRESS_PORTS | SERVICE_PORTS => &ANNOTATION,
         REPORT_ANNOTATION => &Parsed(Report::BYTES_MAX, |text| Report::parse(text).map(drop)),
