@@ -9,6 +9,7 @@ mod api;
 mod cgroup;
 mod chain;
 mod cluster;
+mod code;
 mod control;
 mod edges;
 mod kubernetes;
@@ -75,7 +76,7 @@ struct Args {
     /// For `api`: divides the object counts by this, for a quick trial
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..))]
     divisor: u32,
-    /// For `sockets`: another binary to compare with. For `chain`: a small agent for the devices
+    /// For `sockets`: another binary to compare with. For `chain` and `code`: a small agent for the devices
     #[arg(long, value_name = "FILE")]
     agent_binary: Option<PathBuf>,
 }
@@ -88,6 +89,8 @@ enum What {
     Latency,
     /// Time until a large Deployment is Ready, and memory per pod
     Replicas,
+    /// A large program on ten nodes and a device: its first start, the time to compile it, and its traffic
+    Code,
     /// Processor time of a request to an axum server and a Go server, compared with their native builds
     Sockets,
     /// An Express server, compared with Node.js
@@ -135,6 +138,7 @@ async fn main() -> anyhow::Result<()> {
         What::Startup => startup::measure().await,
         What::Latency => pods::latency(rounds(100)).await,
         What::Replicas => pods::replicas(args.replicas).await,
+        What::Code => code::measure(args.agent_binary.as_deref()).await,
         What::Sockets => runtime::sockets(rounds(5), seconds, args.agent_binary.clone()).await,
         What::Express => templates::run("express.py", &[]),
         What::Fastapi => templates::run("fast_api.py", &[]),
