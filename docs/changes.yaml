@@ -215,6 +215,8 @@
         serving](reference/workloads.md#restarting-an-agent)
     - if: An agent whose node name another machine takes over
       note: It now [stops its Pods and exits](reference/clusters.md#refused-machines)
+    - if: An alert or audit rule that expects status 200 for the writes of nodes
+      note: Their patches of their Lease and Node status now get 204, without a response object
     - if: A cluster with several nodes that have a compiler
       note: >-
         Control nodes now [compile large programs for them](reference/images.md#where-programs-are-compiled), which

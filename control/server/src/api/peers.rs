@@ -1,9 +1,11 @@
 //! Serves `/api/v1/nodes?view=peers`, with which an agent gets its own Node in full and only the network settings of the
-//! others. Their status reports then cause no traffic. Earlier releases ignore the parameter.
+//! others. Their status reports then cause no traffic, and its own come back only if they say something new. Earlier
+//! releases ignore the parameter.
 
 use crate::admission::Admission;
 use crate::protocol::request::Call;
 use crate::store::Store;
+use dhow_api::{Tree, meta};
 use dhow_gate::watch::{EventType, Shown};
 use dhow_state::{Change, Object};
 use std::sync::Arc;
@@ -31,12 +33,24 @@ impl PeerView {
 
     /// Trims the object of an event. Returns `None` if nothing has changed that the agent sees.
     pub(super) fn show(&self, change: &Change, ty: EventType, shown: Shown) -> Option<Shown> {
-        let new = match &shown {
-            Shown::Stored(node) if *node.key.name != *self.own => self.store.trimmed_nodes.get(node),
-            _ => return Some(shown),
-        };
+        let Shown::Stored(node) = &shown else { return Some(shown) };
         let old = change.old.as_ref().filter(|_| ty == EventType::Modified);
+        if *node.key.name == *self.own {
+            let is_same = old.is_some_and(|old| without_heartbeat(old.tree()) == without_heartbeat(node.tree()));
+            return (!is_same).then_some(shown);
+        }
+        let new = self.store.trimmed_nodes.get(node);
         let is_same = old.is_some_and(|old| self.store.trimmed_nodes.get(old).json_at(new.revision) == *new.json());
         (!is_same).then_some(Shown::Stored(new))
     }
+}
+
+/// Removes the fields of a Node that every status report changes.
+fn without_heartbeat(mut node: Tree) -> Tree {
+    meta::remove(&mut node, "metadata.resourceVersion");
+    let conditions = meta::at_mut(&mut node, "status.conditions").and_then(Tree::as_array_mut);
+    for condition in conditions.into_iter().flatten() {
+        meta::remove(condition, "lastHeartbeatTime");
+    }
+    node
 }

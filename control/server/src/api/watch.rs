@@ -32,7 +32,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How often a client that takes bookmarks gets one: often enough that it can resume although nothing of its own has
-/// happened, as in Kubernetes.
+/// happened, as in Kubernetes. A node gets only those that the store asks for before its history moves on: on all the
+/// watches of an agent, the others would cost about 150 MB a month.
 const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
 /// A watch without a time of its own ends after this and up to as much again, so that not all come back at once.
 const TIMEOUT_MIN_S: u64 = 1800;
@@ -95,7 +96,8 @@ pub(crate) async fn watch(call: &Call<'_, Admission>, socket: Option<Socket<'_>>
         after,
         pending: VecDeque::new(),
         end: Instant::now() + Duration::from_secs(timeout_s),
-        bookmark: options.bookmarks.then(|| Instant::now() + BOOKMARK_EVERY),
+        takes_bookmarks: options.bookmarks,
+        next_bookmark: (options.bookmarks && call.user.node().is_none()).then(|| Instant::now() + BOOKMARK_EVERY),
         phase: Phase::Open,
         stop: call.state.store.stop.clone(),
         outage,
@@ -158,8 +160,9 @@ struct Stream {
     after: Revision,
     pending: VecDeque<Arc<dhow_state::Change>>,
     end: Instant,
-    /// When the next bookmark is due, if the client takes any.
-    bookmark: Option<Instant>,
+    takes_bookmarks: bool,
+    /// When the next periodic bookmark is due, if the client gets any.
+    next_bookmark: Option<Instant>,
     phase: Phase,
     stop: Stop,
     outage: tokio::sync::watch::Receiver<Option<String>>,
@@ -188,7 +191,7 @@ impl Stream {
                 return None;
             }
             let is_open = self.phase == Phase::Open;
-            let bookmark_at = self.bookmark.unwrap_or(self.end);
+            let bookmark_at = self.next_bookmark.unwrap_or(self.end);
             let item = tokio::select! {
                 () = self.stop.stopped(), if is_open => {
                     self.end();
@@ -200,10 +203,10 @@ impl Stream {
                     self.end();
                     continue;
                 }
-                () = tokio::time::sleep_until(bookmark_at), if is_open && self.bookmark.is_some() => {
+                () = tokio::time::sleep_until(bookmark_at), if is_open && self.next_bookmark.is_some() => {
                     self.watch.request_progress();
                     // Until the answer comes, which sets it anew.
-                    self.bookmark = Some(Instant::now() + BOOKMARK_EVERY);
+                    self.next_bookmark = Some(Instant::now() + BOOKMARK_EVERY);
                     continue;
                 }
                 item = self.watch.next() => item,
@@ -213,8 +216,8 @@ impl Stream {
             }
             match item {
                 Some(WatchItem::Changes(changes)) => self.pending.extend(changes),
-                Some(WatchItem::Progress(revision)) if self.bookmark.is_some() => {
-                    self.bookmark = Some(Instant::now() + BOOKMARK_EVERY);
+                Some(WatchItem::Progress(revision)) if self.takes_bookmarks => {
+                    self.next_bookmark = self.next_bookmark.map(|_| Instant::now() + BOOKMARK_EVERY);
                     return Some(self.show.bookmark(revision.max(self.after), false));
                 }
                 Some(WatchItem::Progress(_)) => {}
@@ -230,7 +233,7 @@ impl Stream {
 
     /// Begins to end the watch.
     fn end(&mut self) {
-        self.phase = if self.bookmark.is_some() { Phase::Ending } else { Phase::Ended };
+        self.phase = if self.takes_bookmarks { Phase::Ending } else { Phase::Ended };
         self.watch.request_progress();
     }
 

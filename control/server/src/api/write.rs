@@ -207,6 +207,10 @@ pub(crate) async fn patch(
             }
         })
         .await?;
+    // An agent's periodic writes. Earlier releases ignore the parameter.
+    if call.user.node().is_some() && call.query.get("view") == Some("none") {
+        return Ok(response::no_content());
+    }
     Ok(finish(call, accepted, done, Vec::new()))
 }
 

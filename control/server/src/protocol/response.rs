@@ -89,6 +89,12 @@ pub(crate) fn new(code: u16, content_type: &'static str, body: Body) -> ApiRespo
     answer
 }
 
+pub(crate) fn no_content() -> ApiResponse {
+    let mut answer = Response::new(empty());
+    *answer.status_mut() = StatusCode::NO_CONTENT;
+    answer
+}
+
 pub(crate) fn text(code: u16, text: impl Into<Bytes>) -> ApiResponse {
     let mut answer = new(code, "text/plain; charset=utf-8", full(text));
     answer.headers_mut().insert("x-content-type-options", HeaderValue::from_static("nosniff"));

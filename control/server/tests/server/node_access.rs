@@ -81,6 +81,50 @@ async fn an_agent_hears_only_of_the_network_settings_of_its_peers() {
 }
 
 #[tokio::test]
+async fn an_agent_gets_no_echo_of_a_status_without_news() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let (admin, agent) = (admin(&server), node(&server, "n1"));
+    let status = |reason: &str, minute: usize| {
+        let time = format!("2026-01-01T12:{minute:02}:00Z");
+        json!({"conditions": [{"type": "Ready", "status": "True", "reason": reason, "lastHeartbeatTime": time}]})
+    };
+    let own = json!({"metadata": {"name": "n1"}, "spec": {"podCIDR": "10.64.0.0/18"}, "status": status("A", 0)});
+    agent.create("/api/v1/nodes", &own).await.unwrap();
+    let mut nodes = agent.watch("/api/v1/nodes?view=peers");
+    let mut last = nodes.next().await.into_object().unwrap();
+    let reports = [(&agent, "A", 204), (&agent, "B", 204), (&agent, "B", 204), (&admin, "C", 200)];
+    for (minute, (client, reason, code)) in (1..).zip(reports) {
+        let body = Some(("application/merge-patch+json", json!({"status": status(reason, minute)}).to_string().into()));
+        let response = client.request(Method::PATCH, "/api/v1/nodes/n1/status?view=none", "*/*", body).await.unwrap();
+        assert_eq!((response.status.as_u16(), response.body.is_empty()), (code, code == 204), "{minute}");
+        assert!(response.date().is_some(), "the agent compares its clock with it");
+    }
+    // Controllers may change other parts of the Node meanwhile.
+    let mut echoed = Vec::new();
+    while last["status"]["conditions"][0]["reason"] != "C" {
+        let now = nodes.next().await.into_object().unwrap();
+        if now["spec"] == last["spec"] && now["metadata"]["annotations"] == last["metadata"]["annotations"] {
+            echoed.push(now["status"]["conditions"][0]["reason"].clone());
+        }
+        last = now;
+    }
+    assert_eq!(echoed, ["B", "C"]);
+    server.stop().await;
+}
+
+#[tokio::test]
+async fn the_watch_of_a_node_ends_with_a_bookmark() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = start(dir.path()).await;
+    let path = "/api/v1/persistentvolumes?watch=1&allowWatchBookmarks=1&timeoutSeconds=1";
+    let mut lines = node(&server, "n1").watch_lines(path).await.unwrap();
+    let last: serde_json::Value = serde_json::from_slice(&lines.next().await.unwrap().unwrap()).unwrap();
+    assert_eq!(last["type"], "BOOKMARK");
+    server.stop().await;
+}
+
+#[tokio::test]
 async fn the_leader_corrects_the_ranges_that_nodes_read() {
     let dir = tempfile::tempdir().unwrap();
     let server = start(dir.path()).await;

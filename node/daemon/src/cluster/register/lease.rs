@@ -5,7 +5,7 @@ use dhow_tasks::now;
 use dhow_types::Time;
 use serde_json::json;
 
-use super::Registration;
+use super::{NO_BODY, Registration};
 
 /// Duration of the Lease outside a Site, as for a kubelet.
 const LEASE_S: u32 = 40;
@@ -19,10 +19,10 @@ impl Registration {
         let duration_s = grace_s.unwrap_or(LEASE_S.into());
         let patch = json!({"spec": {"renewTime": renewed, "leaseDurationSeconds": duration_s}});
         let body = Some(("application/merge-patch+json", patch.to_string().into()));
-        let response =
-            self.client.request(Method::PATCH, &path(Some(self.node.as_str())), "application/json", body).await?;
+        let own = path(Some(self.node.as_str())) + NO_BODY;
+        let response = self.client.request(Method::PATCH, &own, "application/json", body).await?;
         match response.status.as_u16() {
-            200 => return Ok(response.date()),
+            200 | 204 => return Ok(response.date()),
             404 => {}
             status => return Err(refusal(status, &response.body)),
         }

@@ -11,7 +11,7 @@ use dhow_tasks::now;
 use dhow_types::{Chain, ColdSort, Time, clocks};
 use serde_json::json;
 
-use super::{ONLY_METADATA, OS, Registration, arch};
+use super::{NO_BODY, ONLY_METADATA, OS, Registration, arch};
 use crate::accounting::host;
 use crate::address::both_addresses;
 use crate::status::faults;
@@ -47,7 +47,7 @@ impl Registration {
     }
 
     async fn patch_status(&self, status: Tree) -> Result<(), ClientError> {
-        let path = format!("{}/status", self.path());
+        let path = format!("{}/status{NO_BODY}", self.path());
         let body = Some(("application/strategic-merge-patch+json", json!({"status": status}).to_string().into()));
         let response = self.client.request(Method::PATCH, &path, ONLY_METADATA, body).await?;
         if response.status.is_success() { Ok(()) } else { Err(refusal(response.status.as_u16(), &response.body)) }
