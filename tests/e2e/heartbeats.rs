@@ -1,4 +1,5 @@
 //! Tests that control nodes keep a node of a Site alive by its heartbeats, and that its Node says why it was gone.
+//! Any other node renews its Lease itself.
 
 use crate::harness::{eventually, own_address, reserve_processors};
 use crate::members::Member;
@@ -26,6 +27,36 @@ fn wait_for_renewals(member: &Member) {
         times.insert(get(member, &["lease", "till", "-n", "kube-node-lease"], ".spec.renewTime")?);
         if times.len() > 10 { Ok(()) } else { Err(format!("{times:?}")) }
     });
+}
+
+#[test]
+fn a_node_that_loses_its_site_renews_its_lease_without_repeating_its_status() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = Member::first(dir.path());
+    let file = dir.path().join("site.yaml");
+    std::fs::write(&file, SITE).unwrap();
+    eventually(|| member.try_dhow(&["apply", "-f", file.to_str().unwrap()]));
+    let data = dir.path().join("till");
+    let token = member.dhow(&["token", "create", "--agent", "--site", "shop"]);
+    let mut till = member.agent_with(token.trim(), &data, "till").flag("--node-ip", own_address(&data).to_string());
+    let _agent = till.start().unwrap();
+    let lease = |field: &str| get(&member, &["lease", "till", "-n", "kube-node-lease"], &format!(".spec.{field}"));
+    let wait_for_duration = |seconds: &str| {
+        eventually(|| lease("leaseDurationSeconds").and_then(|found| (found == seconds).then_some(()).ok_or(found)));
+    };
+    wait_for_duration("13");
+    member.dhow(&["delete", "-f", file.to_str().unwrap()]);
+    wait_for_duration("40");
+
+    // A renewal that the agent takes for a failure is repeated with a status.
+    eventually(|| {
+        let reported = ready(&member, "lastHeartbeatTime")?;
+        let renewed = lease("renewTime")?;
+        eventually(|| lease("renewTime").and_then(|found| (found != renewed).then_some(()).ok_or(found)));
+        let since = ready(&member, "lastHeartbeatTime")?;
+        (since == reported).then_some(()).ok_or(since)
+    });
+    assert_eq!(lease("leaseDurationSeconds").unwrap(), "40");
 }
 
 #[test]
