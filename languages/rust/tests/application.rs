@@ -6,7 +6,7 @@ use crate::tools::{self, LANGUAGES};
 use dhow_testing::{CommandExt as _, Process, Server, ServerKind, ServerOptions};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 const NEEDS: &[&str] = &[r#"test -x "$TOOLS/rust-app/server""#, r#"test -x "$WASI_SDK_PATH/bin/clang""#];

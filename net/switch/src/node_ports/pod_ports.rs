@@ -293,7 +293,6 @@ mod tests {
     use dhow_types::{NodeName, Uid};
     use serde_json::json;
     use tokio::io::AsyncReadExt;
-    use tokio::net::TcpListener;
 
     /// Adds a Pod in a namespace of its own name.
     fn add_pod(switch: &Switch, name: &str, last: u8) -> PodNet {
