@@ -40,6 +40,8 @@ const KNOWN: [&str; 10] = [
     PER_SITE,
     RUN_BESIDE_HANDLER,
 ];
+/// Those that controllers give to their Pods.
+const BY_CONTROLLERS: [&str; 5] = [CHOSEN, CONFIGURATION, PINNED, "dhow.dev/may-wait-for-code", "dhow.dev/replaces"];
 
 /// The faults of these annotations; `path` is `metadata.annotations`, `tree` the pod or the template.
 pub(super) fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
@@ -55,8 +57,8 @@ pub(super) fn validate(path: &Path<'_>, tree: &Tree, faults: &mut Faults) {
 pub(super) fn warnings(path: &Path<'_>, tree: &Tree) -> Vec<String> {
     let unknown = meta::annotations(tree).filter(|(key, _)| key.starts_with(PREFIX) && !KNOWN.contains(key));
     unknown
-        // `dhow compose` writes and reads the first, and the DaemonSet controller the others.
-        .filter(|(key, _)| !key.starts_with("dhow.dev/compose-") && ![CHOSEN, CONFIGURATION, PINNED].contains(key))
+        // `dhow compose` writes and reads the first.
+        .filter(|(key, _)| !key.starts_with("dhow.dev/compose-") && !BY_CONTROLLERS.contains(key))
         .map(|(key, _)| format!("{}: unknown annotation; known annotations are {}", path.key(key), KNOWN.join(", ")))
         .collect()
 }
@@ -81,7 +83,7 @@ mod tests {
     fn what_is_mistyped_is_said_and_others_annotations_are_their_own() {
         let tree = json!({"metadata": {"annotations": {
             CORE_DUMP: "true", HTTP_REUSE: "2", "dhow.dev/http-resue": "2", "example.com/x": "y", "dhow.dev": "z",
-            "dhow.dev/compose-hash": "1"}}});
+            "dhow.dev/compose-hash": "1", "dhow.dev/replaces": "web-1", "dhow.dev/may-wait-for-code": "true"}}});
         let want = "metadata.annotations[dhow.dev/http-resue]: unknown annotation; known annotations are dhow.dev/core-dump, \
                     dhow.dev/handler-timeout, \
                     dhow.dev/http-client-identity, dhow.dev/http-concurrency, dhow.dev/http-requests, dhow.dev/http-reuse, dhow.dev/keyvalue, \
