@@ -28,19 +28,26 @@ const PAUSE: Duration = Duration::from_secs(4);
 /// The port of the server on its node. The benchmark has a network of its own.
 const PORT: u16 = 18080;
 
-pub(crate) async fn measure(agent_binary: Option<&Path>) -> anyhow::Result<()> {
+/// `only` names the cases to run: `nodes`, `device` or `processors`. All run if it is empty.
+pub(crate) async fn measure(agent_binary: Option<&Path>, only: &[String]) -> anyhow::Result<()> {
     let program = std::env::current_exe()?.with_file_name("go-server.wasm");
     if !namespace::is_inside() {
         // The build may need the network.
         build(&program)?;
-        let flags = agent_binary.map(|path| format!("--agent-binary={}", path.display()));
-        return namespace::run_inside_with("code", flags.as_slice());
+        let mut flags = Vec::from_iter(only.iter().map(|case| format!("--only={case}")));
+        flags.extend(agent_binary.map(|path| format!("--agent-binary={}", path.display())));
+        return namespace::run_inside_with("code", &flags);
     }
     figure("the program", format!("{:.1} MB", fs::metadata(&program)?.len() as f64 / 1e6));
     let dir = tempfile::tempdir()?;
-    ten_nodes(&program, dir.path()).await?;
-    device(&program, dir.path(), agent_binary).await?;
-    processors(&program, dir.path()).await
+    let wants = |case: &str| only.is_empty() || only.iter().any(|it| it == case);
+    if wants("nodes") {
+        ten_nodes(&program, dir.path()).await?;
+    }
+    if wants("device") {
+        device(&program, dir.path(), agent_binary).await?;
+    }
+    if wants("processors") { processors(&program, dir.path()).await } else { Ok(()) }
 }
 
 fn build(to: &Path) -> anyhow::Result<()> {
@@ -115,7 +122,9 @@ async fn device(program: &Path, dir: &Path, agent_binary: Option<&Path>) -> anyh
     output(Command::new("ip").args(["link", "set", "lo", "mtu", "1500", "gso_max_segs", "1"]), "")?;
     let before = loopback_bytes()?;
     post(&control.client()?, PODS, &pod_of("device", 1, None)).await?;
-    control.dhow(&["wait", "--for=condition=Ready", "--timeout=20m", "pod/device-1"])?;
+    let mut pods = control.client()?.watch(PODS);
+    let ready = async { while !pods.next().await.into_object().is_some_and(|pod| is_ready(&pod)) {} };
+    tokio::time::timeout(TIMEOUT, ready).await.context("the device's Pod did not become Ready")?;
     figure("a device's traffic for a new release", format!("{:.1} MB", (loopback_bytes()? - before) as f64 / 1e6));
     Ok(())
 }
@@ -208,13 +217,16 @@ async fn until_ready(control: &Control, path: &str) -> anyhow::Result<()> {
     let began = Instant::now();
     loop {
         let pod = client.get(path).await?;
-        let is_ready = |condition: &Tree| condition["type"] == "Ready" && condition["status"] == "True";
-        if meta::list(&pod, "status.conditions").iter().any(is_ready) {
+        if is_ready(&pod) {
             return Ok(());
         }
         ensure!(began.elapsed() < TIMEOUT, "`{path}` did not become Ready: {}", pod["status"]);
         sleep(Duration::from_millis(20)).await;
     }
+}
+
+fn is_ready(pod: &Tree) -> bool {
+    meta::list(pod, "status.conditions").iter().any(|it| it["type"] == "Ready" && it["status"] == "True")
 }
 
 /// Returns the processor time of a node's children that have ended, which are its compilers.

@@ -46,7 +46,7 @@ struct Args {
     /// Duration of each rate measurement, in seconds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
     seconds: u32,
-    /// For `links`, `api` and `chain`: runs only these cases and paths, such as `kept,same,other`
+    /// For `links`, `api`, `chain` and `code`: runs only these cases and paths, such as `kept,same,other`
     #[arg(long, value_delimiter = ',', value_name = "NAMES")]
     only: Vec<String>,
     /// For `traffic`: number of simulated agents
@@ -138,7 +138,7 @@ async fn main() -> anyhow::Result<()> {
         What::Startup => startup::measure().await,
         What::Latency => pods::latency(rounds(100)).await,
         What::Replicas => pods::replicas(args.replicas).await,
-        What::Code => code::measure(args.agent_binary.as_deref()).await,
+        What::Code => code::measure(args.agent_binary.as_deref(), &args.only).await,
         What::Sockets => runtime::sockets(rounds(5), seconds, args.agent_binary.clone()).await,
         What::Express => templates::run("express.py", &[]),
         What::Fastapi => templates::run("fast_api.py", &[]),
