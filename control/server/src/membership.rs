@@ -54,6 +54,8 @@ pub(crate) struct Membership {
     pub(crate) links: Links,
     /// All members, as last seen here.
     pub(crate) members: watch::Sender<Vec<Member>>,
+    /// The other members that did not answer the latest poll.
+    pub(crate) silent: Mutex<Vec<u64>>,
     /// Held while the leader changes the membership.
     pub(crate) change_lock: tokio::sync::Mutex<()>,
     /// The data directory, and the contents of the member file in it.

@@ -114,7 +114,7 @@ impl Cache {
                 }
                 Err(error) if !dhow_files::is_damage(&error) => return Err(error),
                 Ok(Some(_)) | Err(_) => {
-                    warn!(path = %path.display(), "a cached file is corrupt and will be made again");
+                    warn!(path = %path.display(), "a cached file is corrupt; removing it");
                     if_found(fs::remove_file(&path))?;
                 }
             }

@@ -138,7 +138,7 @@ pub(crate) async fn handle(
     if let Some(found) = images.compiled.cache.find(user.tenant(), &wanted).await.map_err(failed)? {
         return send(images, (user, &query), &wanted, found).await;
     }
-    let is_optional = head.method == Method::POST && query.non_empty("optional") == Some("true");
+    let is_optional = head.method == Method::POST && is_optional(&query);
     if is_optional && !demand::is_worthwhile(images, &wanted.form).await {
         return Err(declined("no other node would use the code, or this control node's disk is nearly full"));
     }
@@ -167,6 +167,10 @@ pub(crate) async fn handle(
     }
 }
 
+fn is_optional(query: &Query<'_>) -> bool {
+    query.non_empty("optional") == Some("true")
+}
+
 fn wanted(digest: &str, settings: &str) -> Result<Wanted, ApiError> {
     let hex = digest.strip_prefix("sha256:").unwrap_or_default();
     if hex.len() != 64 || !hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
@@ -183,7 +187,7 @@ async fn forward(images: &Images, head: &http::request::Parts, digest: &str) -> 
     let client = client_of(&images.membership, &demand::other_compiler(&images.membership, digest)?).ok()?;
     let answer = client.stream(head.method.clone(), head.uri.path_and_query()?.as_str(), "*/*", None).await;
     let answer = answer.inspect_err(|error| debug!(digest, error = %Chain(error), "asking a member for code failed"));
-    let is_final = |status: StatusCode| status.is_success() || status == StatusCode::UNPROCESSABLE_ENTITY;
+    let is_final = |status: StatusCode| status.is_success() || matches!(status.as_u16(), 409 | 422);
     let answer = answer.ok().filter(|answer| is_final(answer.status()))?;
     // The connection must outlast the body.
     let pass = move |error: hyper::Error| {
@@ -219,7 +223,7 @@ async fn make(
         // The whole program arrives before its turn, so a slow upload delays nobody else.
         source => Program::receive(compiled, user, &wanted.digest, body, source == Some(ENCODING)).await?,
     };
-    queue.compile(owner, wanted, program).await
+    queue.compile(owner, wanted, program, is_optional(query)).await
 }
 
 /// Sends code with its signature.

@@ -36,11 +36,14 @@ pub(crate) async fn poll(membership: Arc<Membership>) {
 async fn poll_once(membership: &Membership) {
     let others = membership.others();
     let polls = others.iter().map(async |member| {
-        if let Ok(Some(time)) = tokio::time::timeout(TIMEOUT, poll_one(membership, member)).await {
-            membership.store.clock.record(member.id, time, others.len() + 1);
-        }
+        let Ok(Some(time)) = tokio::time::timeout(TIMEOUT, poll_one(membership, member)).await else {
+            return Some(member.id);
+        };
+        membership.store.clock.record(member.id, time, others.len() + 1);
+        None
     });
-    join_all(polls).await;
+    let silent = join_all(polls).await.into_iter().flatten().collect();
+    *membership.silent.lock() = silent;
 }
 
 /// Returns the member's time. The request has no certificate, which a restored cluster would refuse.

@@ -119,6 +119,7 @@ pub(super) fn build(
         member,
         links,
         members: watch::Sender::new(file.members.clone()),
+        silent: Mutex::default(),
         change_lock: tokio::sync::Mutex::new(()),
         file: Mutex::new((config.data_dir.clone(), file)),
         backups: Box::new(move || reported.status()),

@@ -1,6 +1,6 @@
 //! Compiled code for agents, and the compression of code and layers.
 
-use crate::rig::{admin, anywhere, dial, nobody, node, push};
+use crate::rig::{admin, anywhere, dial, nobody, node, push, until};
 use bytes::Bytes;
 use dhow_client::{Client, Response};
 use dhow_image::compressed;
@@ -271,8 +271,14 @@ async fn members_share_one_compilation_and_outlast_its_member() {
             assert_eq!(vouched(server, &digest(program.as_bytes()), &answer).len(), program.len());
         }
     };
-    // The members may still be dialing each other, and then choose differently.
-    let deadline = Deadline::new("one compilation for all members");
+    // A join does not wait until every member has heard of it.
+    for server in &servers {
+        until(&admin(server), "/dhow/v1/members", |list| list["members"].as_array().is_some_and(|all| all.len() == 3))
+            .await;
+    }
+    // Followers have no link to each other, and would disagree about a third of the programs if that counted.
+    let deadline = Deadline::new("twenty programs in a row that were compiled once");
+    let mut in_a_row = 0;
     for round in 0.. {
         deadline.check();
         let program: &str = format!("program {round}").leak();
@@ -282,7 +288,9 @@ async fn members_share_one_compilation_and_outlast_its_member() {
         }
         compile_on_all(&servers, program).await;
         let counts = asked.each_ref().map(|asked| asked.lock().unwrap().len());
-        if counts.iter().sum::<usize>() == 1 {
+        // A busy machine can make a member look silent for a moment.
+        in_a_row = if counts.iter().sum::<usize>() == 1 { in_a_row + 1 } else { 0 };
+        if in_a_row == 20 {
             servers.remove(counts.iter().position(|count| *count == 1).unwrap()).stop().await;
             compile_on_all(&servers, program).await;
             break;
@@ -291,4 +299,38 @@ async fn members_share_one_compilation_and_outlast_its_member() {
     for server in servers {
         server.stop().await;
     }
+}
+
+#[tokio::test]
+async fn a_long_compilation_delays_no_other_namespace_and_no_node_with_a_compiler() {
+    let dir = tempfile::tempdir().unwrap();
+    let (began, mut beginnings) = tokio::sync::mpsc::unbounded_channel();
+    let (finish, finished) = std::sync::mpsc::channel::<()>();
+    let finished = Mutex::new(finished);
+    let compile = Compile::new(move |job: &CompileJob| {
+        if job.digest == digest(&LARGE) {
+            began.send(()).unwrap();
+            finished.lock().unwrap().recv().unwrap_err();
+        }
+        std::fs::write(&job.code, "code").unwrap();
+        Ok("command".to_owned())
+    });
+    let server = start(dir.path(), Some(compile)).await;
+    add_node(&server, "n1", "control-node", "1-x").await;
+    let agent = node(&server, "n1");
+    let request = async |program: &'static [u8], more: &str| {
+        let path = format!("{}?settings=1-x&{more}", digest(program));
+        ask(&agent, Method::POST, &path, program).await.status.as_u16()
+    };
+    let others = async {
+        beginnings.recv().await;
+        let statuses =
+            [request(&LARGE[1..], "namespace=b").await, request(&LARGE[2..], "namespace=a&optional=true").await];
+        drop(finish);
+        statuses
+    };
+    let both =
+        tokio::time::timeout(Duration::from_secs(60), async { tokio::join!(request(&LARGE, "namespace=a"), others) });
+    assert_eq!(both.await.unwrap(), (200, [200, 409]));
+    server.stop().await;
 }

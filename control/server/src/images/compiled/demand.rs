@@ -57,11 +57,11 @@ fn demand_of(node: &Object) -> Option<(String, usize)> {
 
 /// Returns the member that compiles a program, unless it is this one. Members that reach each other choose the same.
 pub(super) fn other_compiler(membership: &Membership, digest: &str) -> Option<Member> {
-    let is_own = |member: &Member| member.id == membership.member.id;
+    let silent = membership.silent.lock().clone();
     let members = membership.known_members().into_iter();
-    let able = members.filter(|member| !member.witness && (is_own(member) || membership.links.is_linked(member.id)));
+    let able = members.filter(|member| !member.witness && !silent.contains(&member.id));
     let rank = |member: &Member| <[u8; 32]>::from(Sha256::digest(format!("{digest} {}", member.id)));
-    able.max_by_key(rank).filter(|member| !is_own(member))
+    able.max_by_key(rank).filter(|member| member.id != membership.member.id)
 }
 
 #[cfg(test)]

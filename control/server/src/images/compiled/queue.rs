@@ -1,7 +1,7 @@
 //! Decides when a program is compiled, and lets all who want the same code wait for one compilation.
 //!
-//! Each lane compiles one program at a time, because a compiler uses all cores and hundreds of MiB. Small programs
-//! never wait for large ones, and a node never waits for a program that was only pushed. Namespaces take turns.
+//! Few programs are compiled at a time, because a compiler uses all cores and hundreds of MiB. Small programs never wait
+//! for large ones, and a node never waits for a program that was only pushed. Namespaces take turns.
 
 use super::program::Program;
 use super::{Compile, CompileJob, CompileRefusal, failed, is_word};
@@ -11,11 +11,15 @@ use dhow_api::status::{ApiError, Reason};
 use dhow_runtime_contract::code::LARGE_PROGRAM_BYTES;
 use dhow_tasks::{Share, Shares};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
 use tracing::{debug, info};
 
 /// Requests that wait for a lane. Agents beyond their share are told to ask again.
 const WAITING_MAX: usize = 256;
+/// Compilers of large programs. A namespace has at most one, so that its costliest program does not delay another's.
+const LARGE_COMPILERS_MAX: usize = 2;
 
 pub(super) struct Queue {
     compile: Compile,
@@ -47,7 +51,7 @@ impl Queue {
             compile,
             cache,
             small: Shares::new(1),
-            large: Shares::new(1),
+            large: Shares::capped(LARGE_COMPILERS_MAX, 1),
             waiting,
             running: watch::Sender::default(),
         }
@@ -59,9 +63,16 @@ impl Queue {
         self.cache.find(owner, wanted).await.map_err(failed)
     }
 
-    /// Compiles a program for a node that waits.
-    pub(super) async fn compile(&self, owner: &str, wanted: &Wanted, program: Program) -> Result<Found, ApiError> {
+    /// Compiles a program for a node that waits. If `is_optional`, it waits for a lane no longer than it would compile.
+    pub(super) async fn compile(
+        &self,
+        owner: &str,
+        wanted: &Wanted,
+        program: Program,
+        is_optional: bool,
+    ) -> Result<Found, ApiError> {
         let lane = if program.bytes < LARGE_PROGRAM_BYTES { &self.small } else { &self.large };
+        let too_late = Instant::now() + Duration::from_secs(program.bytes >> 20);
         loop {
             if let Some(found) = self.outcome(owner, wanted).await? {
                 return Ok(found);
@@ -69,8 +80,10 @@ impl Queue {
             let refusal = || ApiError::unavailable(self.waiting.refusal(owner, "programs that wait to be compiled"));
             let waiting = self.waiting.take(owner).ok_or_else(refusal)?;
             let turn = tokio::select! {
+                biased;
                 turn = lane.wait(owner) => turn,
                 () = self.until_running(wanted, true) => continue,
+                () = sleep_until(too_late), if is_optional => return Err(ApiError::unavailable("its compilers are busy")),
             };
             drop(waiting);
             if let Some(claim) = self.claim(wanted, Some(turn)) {

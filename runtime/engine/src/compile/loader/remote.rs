@@ -87,8 +87,10 @@ impl Loader {
         let request = source.request(vec![self.cache.codes()[0].best_settings()], to.clone(), need);
         let why = match tokio::time::timeout(patience(need, bytes), remote.fetch(request)).await {
             Ok(Err(NotCompiled::Declined)) => return None,
-            Err(_) if need == Need::IfReady => return None,
-            Err(_) => "it did not arrive in time".to_owned(),
+            Err(_) => {
+                tracing::info!(digest, "a program's code did not arrive in time; this node compiles it");
+                return None;
+            }
             Ok(Err(NotCompiled::Refused(why) | NotCompiled::Failed(why))) => why,
             Ok(delivered) => {
                 let installed = self
