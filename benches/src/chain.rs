@@ -140,7 +140,9 @@ impl<'a> Chain<'a> {
     }
 
     fn title(&self) -> String {
-        format!("{} devices{}", self.setup.devices, if self.group.is_some() { ", a fifth of a core" } else { "" })
+        let health = if self.setup.broken_every.is_none() { "healthy " } else { "" };
+        let limit = if self.group.is_some() { ", a fifth of a core" } else { "" };
+        format!("{} {health}devices{limit}", self.setup.devices)
     }
 
     async fn join(&mut self) -> anyhow::Result<()> {
@@ -239,7 +241,7 @@ impl<'a> Chain<'a> {
         }
         figure("a release without edits", format!("{:.0} s", seconds[0]));
         let ratio = seconds[1] / seconds[0];
-        figure(&format!("a release with {edit_count} edits"), format!("{:.0} s, {ratio:.2} times as long", seconds[1]));
+        figure("a release with edits", format!("{:.0} s, {ratio:.2} times as long, {edit_count} edits", seconds[1]));
         Ok(())
     }
 

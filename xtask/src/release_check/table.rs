@@ -36,7 +36,7 @@ pub(super) const BENCHMARKS: [Benchmark; 21] = [
     Benchmark { name: "recovery", arguments: "", shown: "recovery of" },
     Benchmark { name: "volumes", arguments: "--seconds 3", shown: "commits with" },
     Benchmark { name: "dormant", arguments: "--programs 1 --rounds 1", shown: "each Pod with its share" },
-    Benchmark { name: "chain", arguments: "--only free", shown: "500 devices" },
+    Benchmark { name: "chain", arguments: "--only free,edits", shown: "500 devices" },
     Benchmark { name: "traffic", arguments: "--agents 10 --members 1 --idle-seconds 250", shown: "a month of" },
     Benchmark { name: "edges", arguments: "", shown: "from an edge" },
     Benchmark { name: "small-agent", arguments: "", shown: "requests, resident" },
