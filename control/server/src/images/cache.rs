@@ -19,6 +19,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::SystemTime;
 use tracing::{debug, warn};
 
+/// The directory of work in progress. It is beside the cache, because earlier releases do not start with a directory in it.
+const SCRATCH: &str = "compiling";
 /// The disk space of all files. They also leave at least as much free as they take.
 const BYTES_MAX: u64 = 4 << 30;
 /// The number of files, because each request lists them.
@@ -66,11 +68,10 @@ impl Drop for Scratch {
 impl Cache {
     pub(super) fn open(dir: PathBuf, registry: Registry) -> io::Result<Self> {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&dir)?;
+        if_found(fs::remove_dir_all(dir.with_file_name(SCRATCH)))?;
         for entry in fs::read_dir(&dir)? {
             let entry = entry?;
-            if entry.file_type()?.is_dir() {
-                fs::remove_dir_all(entry.path())?;
-            } else if entry.file_name().to_str().and_then(parts).is_none() {
+            if entry.file_name().to_str().and_then(parts).is_none() {
                 fs::remove_file(entry.path())?;
             }
         }
@@ -79,8 +80,8 @@ impl Cache {
 
     pub(super) fn scratch(&self) -> io::Result<Scratch> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
-        let path = self.dir.join(format!("work-{}", NEXT.fetch_add(1, Ordering::Relaxed)));
-        fs::create_dir(&path).map(|()| Scratch(path))
+        let path = self.dir.with_file_name(SCRATCH).join(NEXT.fetch_add(1, Ordering::Relaxed).to_string());
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(&path).map(|()| Scratch(path))
     }
 
     /// Opens a file when it is the turn of `caller`.

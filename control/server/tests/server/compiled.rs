@@ -78,10 +78,12 @@ async fn a_program_is_compiled_once_and_its_code_is_signed() {
     let kept = dir.path().join("compiled");
     std::fs::write(kept.join(".a.1.1"), "").unwrap();
     std::fs::write(kept.join("a.program"), "").unwrap();
+    std::fs::create_dir(dir.path().join("compiling/left")).unwrap();
     let server = start(dir.path(), None).await;
     let agent = node(&server, "n1");
     assert_eq!(vouched(&server, &program, &ask(&agent, Method::GET, &path, b"").await), b"margorp"[..]);
     assert_eq!(std::fs::read_dir(kept).unwrap().count(), 1);
+    assert!(!dir.path().join("compiling").exists());
     server.stop().await;
 }
 
