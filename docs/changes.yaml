@@ -497,7 +497,7 @@
         The Ingress now also owns the host name from which it redirects. Check that no other namespace uses that name
     - if: Scripts that authenticate with a node's certificate
       note: >-
-        A node can now write only [what agents write](reference/limits.md#writes-of-a-node). Use another identity for
+        A node can now write only [what agents write](reference/limits-appendix.md#writes-of-a-node). Use another identity for
         anything else
     - if: API objects that take an eighth of a control node's memory
       note: >-
@@ -736,7 +736,7 @@
         next: Keep state that must last in a key-value store or a database.
     - if: Pods with very large variables or mounted files
       note: >-
-        Check the new [limits on variables and files](reference/limits.md#a-pods-variables-and-files). Existing Pods are
+        Check the new [limits on variables and files](reference/limits-appendix.md#a-pods-variables-and-files). Existing Pods are
         exempt, but the Pods that replace them are not
     - if: Claims with an enforced size
       note: Directories now count toward the size. Expand claims that are almost full
@@ -765,8 +765,8 @@
     - if: A database with slow logins
       note: A pooled connection is now reused for at most 5 s. Raise `DHOW_POOL_MAX_AGE`
     - note: >-
-        Each namespace and API client now gets only a [limited portion](reference/limits.md#pools-that-namespaces-share)
-        of the resources that all of them use. Nodes reset [stalled connections](reference/limits.md#connection-buffers)
+        Each namespace and API client now gets only a [limited portion](reference/limits-appendix.md#pools-that-namespaces-share)
+        of the resources that all of them use. Nodes reset [stalled connections](reference/limits-appendix.md#connection-buffers)
         when memory is short.
     - note: >-
         The roles `view`, `edit` and `admin` can now read Gateway API objects. Users with the role `view`, or with
@@ -832,7 +832,7 @@
         lose their canaries, Gateway certificates and ACME renewals for that host. If the owner uses TLS for the host,
         all Ingresses for the host redirect to HTTPS.
     - note: >-
-        New rules apply to the [sizes of these objects](reference/limits.md#ingresses-and-gateways), to the [Secrets
+        New rules apply to the [sizes of these objects](reference/limits-appendix.md#ingresses-and-gateways), to the [Secrets
         that nodes can read](reference/security.md#agents), and to
         [`externalIPs`](reference/networking.md#external-ips).
     - note: The built-in CustomResourceDefinitions of the Gateway API are replaced, unless you have applied your own.

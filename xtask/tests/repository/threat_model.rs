@@ -1,4 +1,4 @@
-//! Checks that each "cannot" in `docs/reference/threat-model.md` names tests that exist.
+//! Checks that each "cannot" in `docs/internals/threat-model-tests.md` names tests that exist.
 //!
 //! Such a claim is a row of a table whose first column is headed `Cannot`. Its second column links to Rust files, and
 //! the text of each link is the name of a test in that file.
@@ -10,10 +10,10 @@ const TABLES_MIN: usize = 5;
 
 #[test]
 fn each_claim_of_the_threat_model_names_an_existing_test() {
-    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs/reference");
-    let page = std::fs::read_to_string(docs.join("threat-model.md")).unwrap();
+    let docs = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().join("docs/internals");
+    let page = std::fs::read_to_string(docs.join("threat-model-tests.md")).unwrap();
     let tables: Vec<&str> = page.split("\n| Cannot |").skip(1).collect();
-    assert!(tables.len() >= TABLES_MIN, "docs/reference/threat-model.md has only {} `Cannot` tables", tables.len());
+    assert!(tables.len() >= TABLES_MIN, "threat-model-tests.md has only {} `Cannot` tables", tables.len());
     let mut faults = Vec::new();
     for table in tables {
         // The first two lines are the rest of the header and the separator.
@@ -29,7 +29,7 @@ fn each_claim_of_the_threat_model_names_an_existing_test() {
             }
         }
     }
-    assert!(faults.is_empty(), "docs/reference/threat-model.md and the tests disagree:\n{}", faults.join("\n"));
+    assert!(faults.is_empty(), "docs/internals/threat-model-tests.md and the tests disagree:\n{}", faults.join("\n"));
 }
 
 /// Returns the text and the target of a Markdown link whose text is in backticks.
