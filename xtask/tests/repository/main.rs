@@ -9,6 +9,7 @@ mod layers;
 mod messages;
 mod modules;
 mod node_api;
+mod programs;
 mod quick;
 mod schema;
 mod threat_model;
