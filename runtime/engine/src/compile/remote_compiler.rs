@@ -27,7 +27,7 @@ pub struct CodeRequest {
     pub compiling: Arc<Notify>,
 }
 
-/// How much a node depends on a remote compiler.
+/// A node's dependence on a remote compiler.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Need {
     /// The node has no compiler.

@@ -92,7 +92,7 @@ pub(crate) struct Pod {
     pub(crate) is_withheld: bool,
     /// The reason for which its node cannot confirm that clients are served.
     pub(crate) doubt: Option<Doubt>,
-    /// What its node reports while it lacks optimized code.
+    /// Its node's report while it lacks optimized code.
     pub(crate) code: Option<Code>,
     /// The name of the Pod on quick code that it was created to replace.
     pub(crate) replaces: Option<Box<str>>,

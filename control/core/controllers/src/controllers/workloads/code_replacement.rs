@@ -51,7 +51,7 @@ pub(super) struct Replacements<'a> {
     pairs: Vec<Pair<'a>>,
 }
 
-/// What the set has apart from its extra Pods.
+/// The state of a ReplicaSet, without its extra Pods.
 pub(super) struct Replicas<'a, 'b> {
     pub(super) pods: &'b [&'a Arc<Pod>],
     pub(super) terminating: usize,
