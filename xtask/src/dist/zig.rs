@@ -26,6 +26,20 @@ const LESS_OUTLINING: &str = "-Cllvm-args=-outliner-benefit-threshold=28";
 /// Keeps the archive of the slim x86-64 agent within its size limit. It turns off the late pass that moves constants
 /// and addresses out of loops.
 const LESS_HOISTING: &str = "-Cllvm-args=-disable-machine-licm";
+/// Stands in for the root of Zig's runtime library, which `memcpy` and `memmove` import. The real one also exports
+/// hundreds of other functions, which would replace musl's and Rust's.
+const COPY_FUNCTIONS_ROOT: &str = r#"
+pub const panic = @import("std").debug.no_panic;
+pub const test_safety = false;
+pub const PreferredLoadStoreElement = @Vector(16, u8);
+pub inline fn symbol(comptime function: *const anyopaque, comptime name: []const u8) void {
+    @export(function, .{ .name = name, .visibility = .hidden });
+}
+comptime {
+    _ = @import("compiler_rt/memcpy.zig");
+    _ = @import("compiler_rt/memmove.zig");
+}
+"#;
 /// The linker script for [`order_functions`].
 pub(super) const HOT_FUNCTIONS: &str = "xtask/hot-functions.ld";
 
@@ -84,16 +98,21 @@ fn order_functions(dir: &Path) -> anyhow::Result<[String; 2]> {
 
 /// Compiles Zig's `memcpy` and `memmove` for x86-64, and returns the flags that link them in place of musl's. Those are
 /// slow for short copies, which adds about 2 % to the processor time of a request.
-fn compile_copy_functions(dir: &Path) -> anyhow::Result<Vec<String>> {
-    fs::create_dir_all(dir).with_context(|| format!("creating `{}`", dir.display()))?;
-    let (zig_dir, mut flags) = (zig_dir()?, vec![format!("-Lnative={}", dir.display())]);
-    for name in ["memcpy", "memmove"] {
-        let mut zig = Command::new(zig_dir.join("zig"));
-        zig.args(["build-lib", "-OReleaseFast", "-fPIC", "-fstrip", "-fno-builtin", "-target", "x86_64-linux-musl"]);
-        check(zig.arg(zig_dir.join(format!("lib/compiler_rt/{name}.zig"))).current_dir(dir))?;
-        flags.push(format!("-lstatic={name}"));
+fn compile_copy_functions(dir: &Path) -> anyhow::Result<[String; 2]> {
+    let zig_dir = zig_dir()?;
+    let sources = dir.join("compiler_rt");
+    fs::create_dir_all(&sources).with_context(|| format!("creating `{}`", sources.display()))?;
+    for name in ["memcpy.zig", "memmove.zig"] {
+        let original = zig_dir.join("lib/compiler_rt").join(name);
+        fs::copy(&original, sources.join(name)).with_context(|| format!("copying `{}`", original.display()))?;
     }
-    Ok(flags)
+    let root = dir.join("compiler_rt.zig");
+    fs::write(&root, COPY_FUNCTIONS_ROOT).with_context(|| format!("writing `{}`", root.display()))?;
+    let mut zig = Command::new(zig_dir.join("zig"));
+    zig.args(["build-lib", "-OReleaseFast", "-fPIC", "-fstrip", "-fno-builtin", "-target", "x86_64-linux-musl"]);
+    // The linker script selects the library by the start of this name.
+    check(zig.args(["--name", "memcpy"]).arg(root).current_dir(dir))?;
+    Ok([format!("-Lnative={}", dir.display()), "-lstatic=memcpy".to_owned()])
 }
 
 fn zig_dir() -> anyhow::Result<PathBuf> {
