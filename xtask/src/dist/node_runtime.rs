@@ -11,10 +11,12 @@ use crate::cargo;
 pub(super) type Files = Vec<(String, Vec<u8>)>;
 
 pub(super) fn build() -> anyhow::Result<Files> {
-    let out = tempfile::tempdir()?;
+    let scratch = tempfile::tempdir()?;
+    // The script refuses a folder that exists, even an empty one.
+    let out = scratch.path().join("runtime");
     let script = cargo::root()?.join("languages/javascript/node/runtime/make.mjs");
-    cargo::check(Command::new("node").arg(script).arg(out.path())).context("building the Node.js runtime")?;
-    below(out.path())
+    cargo::check(Command::new("node").arg(script).arg(&out)).context("building the Node.js runtime")?;
+    below(&out)
 }
 
 fn below(folder: &Path) -> anyhow::Result<Files> {
