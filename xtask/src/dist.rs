@@ -68,18 +68,18 @@ pub struct Options {
     /// The address at which the folder will be published; the install script's default.
     #[arg(long, value_name = "URL")]
     base_url: Option<String>,
-    /// Packs this full binary; can be repeated. Nothing is then built, except the agents with `--only agent`.
+    /// Packs this full binary; can be repeated. Nothing is then built, except what `--only` names.
     #[arg(long, value_name = "[ARCH=]FILE")]
     binary: Vec<PathBuf>,
-    /// Packs this small agent; can be repeated. Nothing is then built.
+    /// The same for a small agent.
     #[arg(long, value_name = "[ARCH=]FILE")]
     agent: Vec<PathBuf>,
-    /// Packs this slim agent, built with the feature `slim`; can be repeated. Nothing is then built.
+    /// The same for a slim agent, built with the feature `slim`.
     #[arg(long, value_name = "[ARCH=]FILE")]
     slim: Vec<PathBuf>,
-    /// Makes only these files.
-    #[arg(long)]
-    only: Option<Only>,
+    /// Releases only these builds, such as `x86_64-full,aarch64-small`. The variants are `full`, `small` and `slim`.
+    #[arg(long, value_name = "ARCH-VARIANT,…", value_delimiter = ',', value_parser = Build::parse)]
+    only: Vec<Build>,
     /// The CA certificates for the image [default: Mozilla's, from Debian's package ca-certificates]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -91,34 +91,31 @@ pub struct Options {
     no_test: bool,
 }
 
-/// A subset of the release files.
-#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Only {
-    /// Everything but the small and slim agents
-    Packages,
-    /// The small and slim agents
-    Agent,
-}
-
 /// Makes the release, and continues with the binaries that earlier runs have built from the same sources.
 pub fn run(options: &Options, say: impl Fn(&str)) -> anyhow::Result<String> {
-    if options.to_compile().is_empty() {
-        return make(options, None, &say);
+    let given = options.prebuilt()?;
+    let to_compile = options.to_compile(&given.iter().map(|binary| binary.build).collect::<Vec<_>>());
+    if to_compile.is_empty() {
+        return make(options, given, &[], None, &say);
     }
     let kept = Builds::open(cargo::root()?, &cargo::target_dir()?.join("dist"))?;
-    let (made, seconds) = meter::measure(&kept.dir.join("processor-seconds"), || make(options, Some(&kept), &say))?;
+    let work = || make(options, given, &to_compile, Some(&kept), &say);
+    let (made, seconds) = meter::measure(&kept.dir.join("processor-seconds"), work)?;
     let (minutes, dir) = (seconds as f64 / 60.0, kept.dir.display());
     say(&format!("all runs on these sources took {minutes:.1} processor minutes; the finished binaries stay in {dir}"));
     made
 }
 
 /// Checks the tools, the key and all other inputs before the first build.
-fn make(options: &Options, kept: Option<&Builds>, say: &impl Fn(&str)) -> anyhow::Result<String> {
-    let mut binaries = options.prebuilt()?;
-    let to_compile = options.to_compile();
+fn make(
+    options: &Options,
+    mut binaries: Vec<Binary>,
+    to_compile: &[Build],
+    kept: Option<&Builds>,
+    say: &impl Fn(&str),
+) -> anyhow::Result<String> {
     let builds: Vec<Build> = binaries.iter().map(|binary| binary.build).chain(to_compile.iter().copied()).collect();
-    let has_full = builds.iter().any(|build| build.variant == Variant::Full);
-    ensure!(builds.iter().any(|build| options.packs(build.variant)), "`--only` excludes all given binaries");
+    let has_full = builds.iter().any(|&build| build.variant == Variant::Full && options.packs(build));
     ensure!(
         options.no_test || builds.iter().copied().any(smoke::is_control_node),
         "the test needs a full binary for this machine as its control node\nhint: add `--binary` or `--no-test`"
@@ -130,20 +127,20 @@ fn make(options: &Options, kept: Option<&Builds>, say: &impl Fn(&str)) -> anyhow
         say("warning: without `--key` the release is unsigned, so the install script and agents will refuse it");
     }
     pack::xz(&[], Effort::Fast)?;
-    zig::check_tools(&to_compile)?;
+    zig::check_tools(to_compile)?;
     builds.iter().try_for_each(|build| build.arch.emulator().map(drop))?;
     binaries.iter().try_for_each(Binary::check_version)?;
     let out = options.out.clone().unwrap_or(cargo::target_dir()?.join("dist/release"));
     let mut folder = Folder::open(&out)?;
     let (mut image, mut node_runtime) = (None, Vec::new());
-    if has_full && options.packs(Variant::Full) {
+    if has_full {
         image = Some(oci::Image::new(oci::authorities(options.ca_file.as_deref())?));
         folder.add(&format!("dhow-{VERSION}.tgz"), &chart::package(&cargo::root()?.join("deploy/chart"))?)?;
         node_runtime = node_runtime::build()?;
     }
 
     if let Some(kept) = kept {
-        for build in to_compile {
+        for &build in to_compile {
             let path = kept.get(build, || {
                 say(&format!("building {build}"));
                 zig::compile(build)
@@ -153,7 +150,7 @@ fn make(options: &Options, kept: Option<&Builds>, say: &impl Fn(&str)) -> anyhow
         }
     }
     binaries.sort_unstable_by_key(|binary| binary.build);
-    for binary in binaries.iter().filter(|binary| options.packs(binary.build.variant)) {
+    for binary in binaries.iter().filter(|binary| options.packs(binary.build)) {
         say(&format!("packing {}", binary.build));
         let archive = add_packages(binary, Parts::of(binary, &node_runtime)?, options, &mut folder, image.as_mut())?;
         if !options.no_test {
@@ -164,7 +161,7 @@ fn make(options: &Options, kept: Option<&Builds>, say: &impl Fn(&str)) -> anyhow
         folder.add(&format!("dhow-{VERSION}-image.tar"), &image.finish()?)?;
     }
     folder.add("install.sh", script.as_bytes())?;
-    let missing = Build::all().filter(|build| !(builds.contains(build) && options.packs(build.variant)));
+    let missing = Build::all().filter(|build| !(builds.contains(build) && options.packs(*build)));
     let missing = missing.map(|build| build.to_string()).collect::<Vec<_>>().join(", ");
     let mut summary = format!("{} release in {}", if key.is_some() { "signed" } else { "UNSIGNED" }, out.display());
     if !missing.is_empty() {
@@ -200,20 +197,16 @@ fn add_packages(
 }
 
 impl Options {
-    fn packs(&self, variant: Variant) -> bool {
-        self.only.is_none_or(|only| (only == Only::Agent) == (variant != Variant::Full))
+    fn packs(&self, build: Build) -> bool {
+        self.only.is_empty() || self.only.contains(&build)
     }
 
-    fn to_compile(&self) -> Vec<Build> {
-        let is_needed = |build: &Build| match (build.variant, self.only) {
-            _ if !self.agent.is_empty() || !self.slim.is_empty() => false,
-            (Variant::Small | Variant::Slim, Some(Only::Agent)) => true,
-            _ if !self.binary.is_empty() => false,
-            // The control node for the agents' test.
-            (Variant::Full, Some(Only::Agent)) => build.arch.is_native() && !self.no_test,
-            (variant, _) => self.packs(variant),
-        };
-        Build::all().filter(is_needed).collect()
+    fn to_compile(&self, given: &[Build]) -> Vec<Build> {
+        if self.only.is_empty() && !given.is_empty() {
+            return Vec::new();
+        }
+        let is_needed = |build: &Build| self.packs(*build) || (smoke::is_control_node(*build) && !self.no_test);
+        Build::all().filter(is_needed).filter(|build| !given.contains(build)).collect()
     }
 
     fn prebuilt(&self) -> anyhow::Result<Vec<Binary>> {
@@ -235,7 +228,7 @@ impl Options {
 
     fn inspect(&self, path: &Path, variant: Variant) -> anyhow::Result<Binary> {
         let binary = Binary::inspect(path, variant)?;
-        if !self.fast && self.packs(variant) {
+        if !self.fast && self.packs(binary.build) {
             check_size(path, SizeLimits::of(binary.build).binary)?;
         }
         Ok(binary)

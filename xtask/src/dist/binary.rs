@@ -106,6 +106,24 @@ impl Build {
         Arch::ALL.into_iter().flat_map(|arch| Variant::ALL.map(|variant| Self { variant, arch }))
     }
 
+    /// Parses the result of [`Self::short_name`].
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        Self::all().find(|build| build.short_name() == text).ok_or_else(|| {
+            let names: Vec<String> = Self::all().map(Self::short_name).collect();
+            format!("the builds are {}", names.join(", "))
+        })
+    }
+
+    /// The name on the command line and in `target/dist/bin`.
+    pub(super) fn short_name(self) -> String {
+        let variant = match self.variant {
+            Variant::Full => "full",
+            Variant::Small => "small",
+            Variant::Slim => "slim",
+        };
+        format!("{}-{variant}", self.arch.name())
+    }
+
     /// The name of the archive's only directory. The install script and updating agents depend on it.
     pub(super) fn name(self, version: &str) -> String {
         let stem = if self.variant == Variant::Full { "dhow" } else { "dhow-agent" };

@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, ensure};
 
-use super::binary::{Build, Variant};
+use super::binary::Build;
 use super::pack::digest;
 use super::read;
 use crate::docs;
@@ -48,12 +48,7 @@ impl Builds {
         build: Build,
         compile: impl FnOnce() -> anyhow::Result<PathBuf>,
     ) -> anyhow::Result<PathBuf> {
-        let variant = match build.variant {
-            Variant::Full => "full",
-            Variant::Small => "small",
-            Variant::Slim => "slim",
-        };
-        let path = self.dir.join(format!("{}-{variant}", build.arch.name()));
+        let path = self.dir.join(build.short_name());
         if !path.exists() {
             let (built, draft) = (compile()?, self.dir.join(".unfinished"));
             ensure!(

@@ -62,20 +62,24 @@ fn a_binary_above_the_limit_is_not_packaged() {
 
 #[test]
 fn only_what_is_not_given_is_compiled() {
-    for (arguments, counts) in [
-        ("", [2, 2, 2]),
-        ("--only packages", [2, 0, 0]),
-        ("--only agent", [1, 2, 2]),
-        ("--only agent --no-test", [0, 2, 2]),
-        ("--binary a", [0, 0, 0]),
-        ("--binary a --only agent", [0, 2, 2]),
-        ("--agent a --only agent", [0, 0, 0]),
-        ("--slim a", [0, 0, 0]),
+    // `@` is this machine's architecture.
+    let builds = |names: &str| -> Vec<Build> {
+        let names = names.replace('@', std::env::consts::ARCH);
+        names.split_whitespace().map(|name| Build::parse(name).unwrap()).collect()
+    };
+    for (arguments, given, compiled) in [
+        ("", "", "x86_64-full x86_64-small x86_64-slim aarch64-full aarch64-small aarch64-slim"),
+        ("", "@-full", ""),
+        ("--only aarch64-small,x86_64-full,x86_64-small --no-test", "", "x86_64-full x86_64-small aarch64-small"),
+        ("--only @-slim", "", "@-full @-slim"),
+        ("--only @-slim --no-test", "", "@-slim"),
+        ("--only @-slim", "@-full", "@-slim"),
+        ("--only @-full,@-small", "@-small", "@-full"),
     ] {
-        let builds = options(arguments).to_compile();
-        let count = |variant| builds.iter().filter(|build| build.variant == variant).count();
-        assert_eq!(Variant::ALL.map(count), counts, "{arguments}");
+        let options = options(&arguments.replace('@', std::env::consts::ARCH));
+        assert_eq!(options.to_compile(&builds(given)), builds(compiled), "`{arguments}` with `{given}`");
     }
+    assert!(Build::parse("agent").unwrap_err().contains("x86_64-small"));
 }
 
 #[test]
@@ -131,7 +135,6 @@ fn bad_input_is_refused_before_any_work() {
         ("--binary x86_64=@/arm", "is for aarch64"),
         ("--agent aarch64=@/arm --agent @/arm", "given twice"),
         ("--agent @/arm", "control node"),
-        ("--agent @/arm --only packages", "excludes all"),
         ("--binary @/xz --key @/p384", "P-256"),
         ("--binary @/xz --key @/none", "not a file"),
         ("--binary @/xz --base-url https://a/'b", "HTTP address"),
