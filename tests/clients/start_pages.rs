@@ -1,10 +1,15 @@
-//! Runs the commands of the pages in `docs/start` as they are written. `docs/internals/testing.md` has the notation.
+//! Runs the commands of the README and of the pages in `docs/start` as they are written. `docs/internals/testing.md` has
+//! the notation.
+
+#[allow(clippy::print_stdout, unreachable_pub, reason = "the sample is a program")]
+#[path = "../../samples/embedded-node/src/main.rs"]
+mod greenhouse;
 
 use crate::harness::{DHOW, TIMEOUT, find_kubectl, has_programs};
 use crate::helm::find_helm;
 use dhow_testing::{Capability, CommandExt as _, Lines, skip, skip_unsupported};
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
@@ -29,6 +34,17 @@ const SET_UP: &str = r#"
     PATH=$HOME/bin:$PATH
     printf '%s\n' silent show-error fail retry=5 retry-all-errors >.curlrc"#;
 
+/// Replaces Cargo for the README's device. A build would take minutes, so [`device`] runs the same source. The test
+/// harness takes the sample's arguments for names of further tests, which there are none of.
+const CARGO: &str = r#"
+    cargo() {
+        [[ ${*:1:4} == 'run -p greenhouse --' ]]
+        DHOW_TEST_DEVICE=1 exec "$TESTS" start_pages::device --exact --nocapture --test-threads=2 "${@:5}"
+    }"#;
+
+/// The program from which the README quotes its Rust code.
+const QUOTED: &str = include_str!("../../samples/embedded-node/src/bin/thermometer.rs");
+
 const CTRL_C: &str = "kill -INT $!; wait $!";
 
 const END_OF_STEP: &str = "end of step";
@@ -46,7 +62,25 @@ struct Shell {
 }
 
 #[test]
+fn the_readme_works_as_written() {
+    run_pages([Path::new(ROOT).join("README.md")]);
+}
+
+#[test]
 fn commands_work_as_written() {
+    let entries = std::fs::read_dir(Path::new(ROOT).join("docs/start")).unwrap();
+    run_pages(entries.map(|entry| entry.unwrap().path()));
+}
+
+/// The sample's `main`, when [`CARGO`] executes this binary again.
+#[test]
+fn device() {
+    if std::env::var_os("DHOW_TEST_DEVICE").is_some() {
+        greenhouse::main().unwrap();
+    }
+}
+
+fn run_pages(paths: impl IntoIterator<Item = PathBuf>) {
     let Some((kubectl, _)) = find_kubectl() else { return };
     let Some(helm) = find_helm(4).or_else(|| find_helm(3)) else {
         return skip("Helm is not installed: run `.ci/install helm3 helm4`");
@@ -57,8 +91,7 @@ fn commands_work_as_written() {
     if !Command::new("unshare").args(ISOLATION).arg("true").output_in_time().unwrap().status.success() {
         return skip_unsupported(Capability::Namespaces);
     }
-    for entry in std::fs::read_dir(Path::new(ROOT).join("docs/start")).unwrap() {
-        let path = entry.unwrap().path();
+    for path in paths {
         println!("{}", path.display());
         let page = std::fs::read_to_string(&path).unwrap();
         let steps = steps(&page);
@@ -74,24 +107,34 @@ fn commands_work_as_written() {
 
 fn steps(page: &str) -> Vec<Step<'_>> {
     let mut steps = Vec::new();
-    let mut lines = page.lines().map(str::trim);
+    let mut lines = page.lines();
     let mut previous = "";
-    while let Some(line) = lines.next() {
+    while let Some(indented) = lines.next() {
+        let line = indented.trim_start();
         if line.starts_with("Press Ctrl-C") {
             steps.push(Step::new(CTRL_C));
         } else if let Some(language) = line.strip_prefix("```") {
-            let block: Vec<&str> = lines.by_ref().take_while(|line| *line != "```").collect();
+            // A manifest needs the rest of its indentation.
+            let indent = &indented[..indented.len() - line.len()];
+            let block = lines.by_ref().map(|line| line.strip_prefix(indent).unwrap_or(line));
+            let block: Vec<&str> = block.take_while(|line| *line != "```").collect();
             let exemption = previous.strip_prefix("<!-- not run: ").and_then(|rest| rest.strip_suffix(" -->"));
             match (exemption, language) {
                 (Some(reason), _) => assert!(!reason.is_empty(), "{block:?} is exempt without a reason"),
                 (None, "sh") => steps.push(Step::new(&block.join("\n"))),
                 (None, "text") => steps.last_mut().expect("output follows a command").output.extend(block),
-                (None, _) => panic!("{block:?} is neither `sh` nor `text`, and is not exempt"),
+                (None, "rust") => assert!(is_quoted(&block), "{block:?} is not part of the compiled example"),
+                (None, _) => panic!("{block:?} is not `sh`, `text` or `rust`, and is not exempt"),
             }
         }
         previous = line;
     }
     steps
+}
+
+fn is_quoted(block: &[&str]) -> bool {
+    let source: Vec<&str> = QUOTED.lines().map(|line| line.strip_prefix("    ").unwrap_or(line)).collect();
+    source.windows(block.len()).any(|lines| lines == block)
 }
 
 impl Step<'_> {
@@ -109,6 +152,7 @@ impl Shell {
             .env("PATH", std::env::var_os("PATH").unwrap())
             .env("HOME", home)
             .envs([("DHOW", DHOW), ("ROOT", ROOT)])
+            .env("TESTS", std::env::current_exe().unwrap())
             .envs(tools)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -117,6 +161,7 @@ impl Shell {
         let lines = Lines::read("shell", process.stdout.take().unwrap());
         let mut shell = Self { process, lines };
         shell.run(&Step::new(SET_UP));
+        shell.run(&Step::new(CARGO));
         shell
     }
 
