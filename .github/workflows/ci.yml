@@ -24,7 +24,7 @@ jobs:
       image: rust:1.100-bookworm
       options: --privileged --init --volume /dev:/dev
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
@@ -35,7 +35,7 @@ jobs:
         with:
           go-version: '1.27'
           cache: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v6
         with:
           node-version: 26
       # Debian's versions are too old, and the builds of actions/setup-python are for Ubuntu.
@@ -48,7 +48,7 @@ jobs:
           printf '#!/bin/sh\nexec /opt/toolchains/bin/x86_64-conda-linux-gnu-cc --sysroot=/ "$@"\n' >/opt/bin/cc
           chmod +x /opt/bin/cc
           echo /opt/bin >>"$GITHUB_PATH"
-      - uses: actions/cache/restore@v4
+      - uses: actions/cache/restore@v5
         with:
           path: |
             ~/.cache/dhow-tests
@@ -59,7 +59,7 @@ jobs:
       - run: .ci/run
       # Also after a run that has failed or was cancelled.
       - if: always() && github.ref == 'refs/heads/main'
-        uses: actions/cache/save@v4
+        uses: actions/cache/save@v5
         with:
           path: |
             ~/.cache/dhow-tests

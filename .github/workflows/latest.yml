@@ -18,7 +18,7 @@ jobs:
       image: rust:bookworm
       options: --init
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
@@ -29,7 +29,7 @@ jobs:
         with:
           go-version: stable
           cache: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v6
         with:
           node-version: latest
       # The builds of actions/setup-python are for Ubuntu.

@@ -18,12 +18,13 @@ jobs:
       contents: write
     environment: release
     runs-on: ubuntu-24.04
-    timeout-minutes: 300
+    # GitHub's maximum. The build takes four to five processor hours, and a runner has at least two cores.
+    timeout-minutes: 360
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
+      - uses: actions/setup-node@v6
         with:
           node-version: 26
       - uses: actions/setup-python@v6
@@ -60,3 +61,25 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: gh release create "$GITHUB_REF_NAME" --verify-tag --generate-notes target/dist/release/*
+
+  # A job of its own, so that it can be repeated without the build.
+  announce:
+    needs: release
+    permissions:
+      contents: write
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          ref: ${{ github.event.repository.default_branch }}
+      - name: Run the README's install line, and write the address into it
+        run: deploy/announce.sh "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/latest/download"
+      # The address stays the same, so only the first release changes anything.
+      - name: Commit the address
+        run: |
+          git diff --quiet && exit
+          git config user.name 'github-actions[bot]'
+          git config user.email '41898282+github-actions[bot]@users.noreply.github.com'
+          git commit --all -m 'Name the download address' -m "$GITHUB_REF_NAME is published there."
+          git push

@@ -215,6 +215,49 @@ fn a_mirror_and_a_folder_install_the_same_files() {
     }
 }
 
+#[test]
+fn the_pages_name_an_address_only_after_their_line_has_installed_from_it() {
+    const PAGES: [&str; 2] = ["README.md", "docs/start/install.md"];
+    let Some(machine) = Machine::new("dash", "curl") else { return };
+    let Some(env) = find_program("env") else { return };
+    let Some(bash) = find_program("bash") else { return };
+    symlink(env, machine.path("bin/env")).unwrap();
+    symlink(bash, machine.path("bin/bash")).unwrap();
+    // The real one would wait for all writes of this machine.
+    symlink(find_program("true").unwrap(), machine.path("bin/sync")).unwrap();
+    fs::create_dir_all(machine.path("docs/start")).unwrap();
+    fs::create_dir(machine.path("deploy")).unwrap();
+    for file in PAGES.into_iter().chain(["deploy/announce.sh"]) {
+        fs::copy(cargo::root().unwrap().join(file), machine.path(file)).unwrap();
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let root = machine.path("");
+    let server = std::thread::spawn(move || serve(&listener, &root));
+    let announce = |folder: &str| machine.run(&format!("deploy/announce.sh http://{address}/{folder}"));
+
+    // This release was built without `--base-url`.
+    let before = PAGES.map(|page| machine.text(page));
+    assert!(announce("v9").unwrap_err().contains("address is unknown"));
+    assert_eq!(PAGES.map(|page| machine.text(page)), before);
+
+    let key = Key::read(&machine.path("ours.key")).unwrap();
+    for folder in ["v9", "v10"] {
+        let url = format!("http://{address}/{folder}");
+        let script = sign::install_script(Some(&key), Some(&url)).unwrap();
+        fs::write(machine.path(folder).join("install.sh"), script).unwrap();
+        assert!(announce(&format!("{folder}/")).unwrap().contains("Installed Dhow"));
+        for text in PAGES.map(|page| machine.text(page)) {
+            assert!(text.contains(&format!(" {url}/install.sh")), "{text}");
+            assert!(!text.contains("DHOW_BASE_URL") && !text.contains("no public"), "{text}");
+        }
+    }
+    drop(TcpStream::connect(address).unwrap());
+    server.join().unwrap();
+    assert!(machine.files("home").is_empty());
+    assert!(machine.files("tmp").is_empty());
+}
+
 /// Serves files until a connection sends no request.
 fn serve(listener: &TcpListener, root: &Path) {
     for mut stream in listener.incoming().map(Result::unwrap) {
