@@ -9,12 +9,15 @@
 //!   walk to the end of the tree).
 //! * After a failed flush, every further flush hangs, and so does dropping the database. It is therefore leaked, and
 //!   the replica stops accepting writes.
+//! * Opening it syncs all file systems of the machine, which `global_sync` prevents.
 //! * On damaged files it may return an error, panic or deadlock. [`Objects::load`] turns all three into an error.
 //! * A damaged metadata log is truncated silently. The position and the state's hash are therefore compared with those
 //!   in our log.
 //!
 //! A snapshot from another member is written to a new database next to the current one, and replaces it when complete:
 //! a directory named [`NEXT`] is complete, and one named [`MAKING`] is not.
+
+mod global_sync;
 
 use crate::encryption::{self, Encryption, Owner, SealError};
 use crate::error::OpenError;
@@ -179,9 +182,12 @@ impl Objects {
             .flush_every_ms(None)
             .cache_capacity_bytes(CACHE_BYTES)
             .zstd_compression_level(COMPRESSION);
+        // In place of sled's own `sync`: it must not build on what a killed process left in memory. The open reports
+        // a missing or unreadable file.
+        sync_below(path).ok();
         let began = Instant::now();
         let db = loop {
-            match guard(|| config.open::<LEAF>()) {
+            match guard(|| global_sync::without(|| config.open::<LEAF>())) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock && began.elapsed() < LOCKED_MAX => {
                     std::thread::sleep(LOCKED_REST);
                 }
