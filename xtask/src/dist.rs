@@ -19,6 +19,7 @@ mod smoke;
 mod tests;
 mod zig;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -77,9 +78,9 @@ pub struct Options {
     /// The same for a slim agent, built with the feature `slim`.
     #[arg(long, value_name = "[ARCH=]FILE")]
     slim: Vec<PathBuf>,
-    /// Releases only these builds, such as `x86_64-full,aarch64-small`. The variants are `full`, `small` and `slim`.
-    #[arg(long, value_name = "ARCH-VARIANT,…", value_delimiter = ',', value_parser = Build::parse)]
-    only: Vec<Build>,
+    /// Releases only these builds. `packages` stands for the full binaries, and `agent` for all others.
+    #[arg(long, value_name = "BUILD,…", value_delimiter = ',', value_parser = parse_selector)]
+    only: Vec<String>,
     /// The CA certificates for the image [default: Mozilla's, from Debian's package ca-certificates]
     #[arg(long, value_name = "FILE")]
     ca_file: Option<PathBuf>,
@@ -89,6 +90,11 @@ pub struct Options {
     /// Does not run the sample on the packed binaries.
     #[arg(long)]
     no_test: bool,
+}
+
+fn parse_selector(text: &str) -> Result<String, String> {
+    let mut names: BTreeSet<String> = Build::all().flat_map(Build::selectors).collect();
+    names.take(text).ok_or_else(|| format!("the builds are {}", Vec::from_iter(names).join(", ")))
 }
 
 /// Makes the release, and continues with the binaries that earlier runs have built from the same sources.
@@ -198,7 +204,7 @@ fn add_packages(
 
 impl Options {
     fn packs(&self, build: Build) -> bool {
-        self.only.is_empty() || self.only.contains(&build)
+        self.only.is_empty() || build.selectors().iter().any(|name| self.only.contains(name))
     }
 
     fn to_compile(&self, given: &[Build]) -> Vec<Build> {

@@ -106,12 +106,10 @@ impl Build {
         Arch::ALL.into_iter().flat_map(|arch| Variant::ALL.map(|variant| Self { variant, arch }))
     }
 
-    /// Parses the result of [`Self::short_name`].
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        Self::all().find(|build| build.short_name() == text).ok_or_else(|| {
-            let names: Vec<String> = Self::all().map(Self::short_name).collect();
-            format!("the builds are {}", names.join(", "))
-        })
+    /// Returns the names by which `--only` selects it: its own, and that of its group.
+    pub(super) fn selectors(self) -> [String; 2] {
+        let group = if self.variant == Variant::Full { "packages" } else { "agent" };
+        [self.short_name(), group.to_owned()]
     }
 
     /// The name on the command line and in `target/dist/bin`.

@@ -65,12 +65,14 @@ fn only_what_is_not_given_is_compiled() {
     // `@` is this machine's architecture.
     let builds = |names: &str| -> Vec<Build> {
         let names = names.replace('@', std::env::consts::ARCH);
-        names.split_whitespace().map(|name| Build::parse(name).unwrap()).collect()
+        names.split_whitespace().map(|name| Build::all().find(|build| build.short_name() == name).unwrap()).collect()
     };
     for (arguments, given, compiled) in [
         ("", "", "x86_64-full x86_64-small x86_64-slim aarch64-full aarch64-small aarch64-slim"),
         ("", "@-full", ""),
         ("--only aarch64-small,x86_64-full,x86_64-small --no-test", "", "x86_64-full x86_64-small aarch64-small"),
+        ("--only packages", "", "x86_64-full aarch64-full"),
+        ("--only agent", "@-full", "x86_64-small x86_64-slim aarch64-small aarch64-slim"),
         ("--only @-slim", "", "@-full @-slim"),
         ("--only @-slim --no-test", "", "@-slim"),
         ("--only @-slim", "@-full", "@-slim"),
@@ -79,7 +81,7 @@ fn only_what_is_not_given_is_compiled() {
         let options = options(&arguments.replace('@', std::env::consts::ARCH));
         assert_eq!(options.to_compile(&builds(given)), builds(compiled), "`{arguments}` with `{given}`");
     }
-    assert!(Build::parse("agent").unwrap_err().contains("x86_64-small"));
+    assert!(parse_selector("small").unwrap_err().contains("x86_64-small"));
 }
 
 #[test]
