@@ -182,9 +182,8 @@ impl Objects {
             .flush_every_ms(None)
             .cache_capacity_bytes(CACHE_BYTES)
             .zstd_compression_level(COMPRESSION);
-        // In place of sled's own `sync`: it must not build on what a killed process left in memory. The open reports
-        // a missing or unreadable file.
-        sync_below(path).ok();
+        // In place of sled's own `sync`: it must not build on what a killed process left in memory.
+        dhow_files::if_found(sync_below(path)).map_err(failed("syncing", path))?;
         let began = Instant::now();
         let db = loop {
             match guard(|| global_sync::without(|| config.open::<LEAF>())) {

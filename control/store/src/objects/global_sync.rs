@@ -36,7 +36,8 @@ fn deny() -> Result<(), Box<dyn std::error::Error>> {
     Err("there is a filter only for Linux on x86-64 and ARM64".into())
 }
 
-#[cfg(all(test, target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64")))]
+#[cfg(test)]
+#[cfg(all(target_os = "linux", any(target_arch = "x86_64", target_arch = "aarch64")))]
 mod tests {
     use super::*;
 
