@@ -80,6 +80,7 @@ fn device() {
     }
 }
 
+#[allow(clippy::print_stdout, reason = "the output shows which step failed")]
 fn run_pages(paths: impl IntoIterator<Item = PathBuf>) {
     let Some((kubectl, _)) = find_kubectl() else { return };
     let Some(helm) = find_helm(4).or_else(|| find_helm(3)) else {
