@@ -108,7 +108,8 @@ fn the_size_separates_the_product_from_tests_and_tools() {
         seq 5 | tee dashboard/web/a.tsx dashboard/dist/a.js >api/data.yaml
         printf '  reason: "a",\n' >languages/javascript/node/runtime/edits/a.mjs
         printf '#!/bin/sh\ncat "$3"\n' >bin/nm; chmod +x bin/nm
-        printf '0 t wasmtime::runtime::component::linker::LinkerInstance<T>::func_wrap%s\n' '' _async ::closure >symbols"#,
+        printf '0 t <wasmtime::runtime::component::linker::LinkerInstance<a::Guest>>::func_wrap%s\n' \
+            '::<a::f>' '_async::<(u32,)>' '::<a::f>::{closure#0}' >symbols"#,
     );
     let table = run(&root, "PATH=$PWD/bin:$PATH .ci/size symbols 100");
     for (name, expected) in [
