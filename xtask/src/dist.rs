@@ -69,10 +69,10 @@ pub struct Options {
     /// The address at which the folder will be published; the install script's default.
     #[arg(long, value_name = "URL")]
     base_url: Option<String>,
-    /// Packs this full binary; can be repeated. Nothing is then built, except what `--only` names.
+    /// Packs this full binary; can be repeated. Nothing is then built, except single builds in `--only`, or `--only agent`.
     #[arg(long, value_name = "[ARCH=]FILE")]
     binary: Vec<PathBuf>,
-    /// The same for a small agent.
+    /// Packs this small agent; can be repeated. Nothing is then built, except single builds in `--only`.
     #[arg(long, value_name = "[ARCH=]FILE")]
     agent: Vec<PathBuf>,
     /// The same for a slim agent, built with the feature `slim`.
@@ -121,6 +121,7 @@ fn make(
     say: &impl Fn(&str),
 ) -> anyhow::Result<String> {
     let builds: Vec<Build> = binaries.iter().map(|binary| binary.build).chain(to_compile.iter().copied()).collect();
+    ensure!(builds.iter().any(|&build| options.packs(build)), "`--only` excludes all given binaries");
     let has_full = builds.iter().any(|&build| build.variant == Variant::Full && options.packs(build));
     ensure!(
         options.no_test || builds.iter().copied().any(smoke::is_control_node),
@@ -208,7 +209,9 @@ impl Options {
     }
 
     fn to_compile(&self, given: &[Build]) -> Vec<Build> {
-        if self.only.is_empty() && !given.is_empty() {
+        let names_a_build = Build::all().any(|build| self.only.contains(&build.short_name()));
+        let adds_agents = self.only == ["agent"] && given.iter().all(|build| build.variant == Variant::Full);
+        if !given.is_empty() && !names_a_build && !adds_agents {
             return Vec::new();
         }
         let is_needed = |build: &Build| self.packs(*build) || (smoke::is_control_node(*build) && !self.no_test);
