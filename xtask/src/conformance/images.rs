@@ -30,6 +30,14 @@ const PROGRAMS: [(&str, &[&str]); 4] = [
     ("nginx", &["nginx:1.27.0-2", "nginx:1.28.0-2"]),
 ];
 
+/// Files that tests expect in every image. A program that wrote them itself would get a late Pod condition for files
+/// outside volumes, which conflicts with a test's update of that Pod.
+const COMMON_FILES: [(&str, &str); 3] = [
+    ("agnhost", include_str!("../../../tests/conformance/images/agnhost.sh")),
+    ("localhost.crt", "a certificate\n"),
+    ("var/tmp/keep", ""),
+];
+
 /// Files that a test looks for in the image of a program.
 const FILES: [(&str, &str, &str); 2] =
     [("kitten", "data.json", r#"{"image": "kitten.jpg"}"#), ("kitten", "etc/os-release", "NAME=\"Alpine Linux\"\n")];
@@ -94,12 +102,10 @@ pub(super) fn compile(cluster: &Cluster, home: &Path, cache: &Path) -> anyhow::R
     cluster.client(&["delete", "pod", "compile"])
 }
 
-/// Returns what is pushed of a program: its file, or a directory with it and its files.
+/// Returns a directory with a program and its files.
 fn with_files(program: &str, wasm: &Path, home: &Path) -> anyhow::Result<PathBuf> {
-    let mut files = FILES.iter().filter(|(of, ..)| *of == program).peekable();
-    if files.peek().is_none() {
-        return Ok(wasm.to_owned());
-    }
+    let own = FILES.into_iter().filter(|(of, ..)| *of == program).map(|(_, name, text)| (name, text));
+    let mut files = own.chain(COMMON_FILES);
     let dir = home.join("images").join(program);
     let write = |name: &str, content: &[u8]| -> std::io::Result<()> {
         let path = dir.join(name);
@@ -108,7 +114,7 @@ fn with_files(program: &str, wasm: &Path, home: &Path) -> anyhow::Result<PathBuf
     };
     let program = std::fs::read(wasm).with_context(|| format!("reading `{}`", wasm.display()))?;
     let written = write("program.wasm", &program);
-    let written = written.and_then(|()| files.try_for_each(|(_, name, text)| write(name, text.as_bytes())));
+    let written = written.and_then(|()| files.try_for_each(|(name, text)| write(name, text.as_bytes())));
     written.with_context(|| format!("writing into `{}`", dir.display()))?;
     Ok(dir)
 }
