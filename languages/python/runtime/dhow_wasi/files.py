@@ -214,7 +214,7 @@ def install(roots: list[str]) -> None:
         id(overlay.replaced): overlay
         for overlay in (
             _Overlay(open, _open),
-            _Overlay(os.open, _open_descriptor),
+            _Overlay(_reading_by_default(os.open), _open_descriptor, os.open),
             _Overlay(owning(_stat_target), _stat, os.stat),
             _Overlay(owning(os.lstat), _stat, os.lstat),
             _Overlay(os.listdir, _listdir),
@@ -241,6 +241,16 @@ def install(roots: list[str]) -> None:
         names.update(
             {k: overlays[id(v)] for k, v in names.items() if id(v) in overlays}
         )
+
+
+def _reading_by_default(real: Callable[..., int]) -> Callable[..., int]:
+    """Programs leave `O_RDONLY` out because it is 0 on Linux, but wasi-libc requires it."""
+
+    def open_descriptor(path: Any, flags: int, *args: Any, **options: Any) -> int:
+        access = 0 if flags & os.O_RDWR else os.O_RDONLY
+        return real(path, flags | access, *args, **options)
+
+    return open_descriptor
 
 
 def _changing(real: Callable[..., Any], paths: dict[str, int]) -> Callable[..., Any]:

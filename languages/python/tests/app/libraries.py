@@ -163,6 +163,9 @@ def check_psycopg() -> dict[str, bool]:
             "native": raises(
                 ImportError, "native", importlib.import_module, "markupsafe._speedups"
             ),
+            "native member": raises(
+                ImportError, "native", __import__, "markupsafe", {}, {}, ["_speedups"]
+            ),
         }
 
 

@@ -22,7 +22,8 @@ def check() -> dict[str, bool]:
     ):
         found = check_whole(first, second) | check_ranges(first, second, reader)
         found["a wait lets tasks run"] = asyncio.run(wait_for_task(first, second))
-    packed = os.open(__file__, os.O_RDONLY)
+    # On Linux, 0 is O_RDONLY.
+    packed = os.open(__file__, 0)
     expected = errno.ENOLCK if sys.platform == "wasi" else 0
     found["packed file"] = error(fcntl.flock, packed, SHARED) == expected
     os.close(packed)
