@@ -14,7 +14,8 @@ use super::read;
 use crate::docs;
 
 /// Paths that no binary depends on, so that a new size limit or page costs no build.
-const IGNORED: [&str; 6] = ["docs/", "tests/", "benches/", "xtask/", "README.md", "ARCHITECTURE.md"];
+const IGNORED: [&str; 9] =
+    ["docs/", "tests/", "benches/", "xtask/", ".ci/", ".github/", "deny.toml", "README.md", "ARCHITECTURE.md"];
 /// The exceptions, which choose the compiler and its flags.
 const TOOLS: [&str; 3] = ["xtask/src/dist/zig.rs", "xtask/release-tools.txt", super::zig::HOT_FUNCTIONS];
 

@@ -219,10 +219,10 @@ fn a_mirror_and_a_folder_install_the_same_files() {
 fn the_pages_name_an_address_only_after_their_line_has_installed_from_it() {
     const PAGES: [&str; 2] = ["README.md", "docs/start/install.md"];
     let Some(machine) = Machine::new("dash", "curl") else { return };
-    let Some(env) = find_program("env") else { return };
-    let Some(bash) = find_program("bash") else { return };
-    symlink(env, machine.path("bin/env")).unwrap();
-    symlink(bash, machine.path("bin/bash")).unwrap();
+    for name in ["bash", "env", "sha256sum"] {
+        let Some(program) = find_program(name) else { return };
+        symlink(program, machine.path("bin").join(name)).unwrap();
+    }
     // The real one would wait for all writes of this machine.
     symlink(find_program("true").unwrap(), machine.path("bin/sync")).unwrap();
     fs::create_dir_all(machine.path("docs/start")).unwrap();
@@ -242,10 +242,22 @@ fn the_pages_name_an_address_only_after_their_line_has_installed_from_it() {
     assert_eq!(PAGES.map(|page| machine.text(page)), before);
 
     let key = Key::read(&machine.path("ours.key")).unwrap();
+    let set_address = |folder: &str, base: &str| {
+        let script = sign::install_script(Some(&key), Some(&format!("http://{address}/{base}"))).unwrap();
+        fs::write(machine.path(folder).join("install.sh"), script).unwrap();
+        let sign = "openssl dgst -sha256 -sign ../ours.key -out SHA256SUMS.sig SHA256SUMS";
+        machine.succeeds(&format!("cd {folder}; sha256sum dhow* install.sh >SHA256SUMS; {sign}"));
+    };
+    set_address("v10", "v9");
+    assert!(announce("v10").unwrap_err().contains("the line installs 0.9.0"));
+    set_address("v9", "v9");
+    machine.succeeds("cp -r v9 cut; for file in cut/dhow-agent-*; do : >$file; done");
+    assert!(announce("cut").unwrap_err().contains("did NOT match"));
+    assert_eq!(PAGES.map(|page| machine.text(page)), before);
+
     for folder in ["v9", "v10"] {
         let url = format!("http://{address}/{folder}");
-        let script = sign::install_script(Some(&key), Some(&url)).unwrap();
-        fs::write(machine.path(folder).join("install.sh"), script).unwrap();
+        set_address(folder, folder);
         assert!(announce(&format!("{folder}/")).unwrap().contains("Installed Dhow"));
         for text in PAGES.map(|page| machine.text(page)) {
             assert!(text.contains(&format!(" {url}/install.sh")), "{text}");
