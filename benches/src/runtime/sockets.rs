@@ -1,7 +1,7 @@
 //! Measures the processor time of a small request to the servers in `benches/servers`, natively and through a NodePort.
 //! A handler and an Ingress are measured too, for the comparison of two binaries.
 //!
-//! Needs `wrk`, Go, and the Rust release [`RUST`] with the target `wasm32-wasip2`.
+//! Needs `wrk`, Go, and Rust's target `wasm32-wasip2`.
 
 mod busy;
 
@@ -20,8 +20,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// The C library of earlier releases lacks socket calls that tokio needs.
-const RUST: &str = "1.100.0";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The server, the number of busy connections, and the number of idle ones.
@@ -71,9 +69,8 @@ struct Target {
 }
 
 pub(crate) async fn measure(rounds: usize, seconds: u32, peer: Option<PathBuf>) -> anyhow::Result<()> {
-    let has_rust = output(Command::new("rustup").args(["run", RUST, "rustc", "--version"]), "").is_ok();
-    if !(has_rust && runs("wrk", "--version") && runs("go", "version")) {
-        println!("SKIPPED: socket servers need `wrk`, Go and `rustup toolchain install {RUST} -t wasm32-wasip2`");
+    if !(runs("wrk", "--version") && runs("go", "version")) {
+        println!("SKIPPED: socket servers need `wrk` and Go");
         return Ok(());
     }
     rlimit::increase_nofile_limit(u64::MAX)?;
@@ -119,8 +116,8 @@ pub(crate) async fn measure(rounds: usize, seconds: u32, peer: Option<PathBuf>) 
 /// Builds both native servers, and axum's component.
 fn build(to: &Path) -> anyhow::Result<()> {
     for target in [None, Some("--target=wasm32-wasip2")] {
-        let mut cargo = Command::new("rustup");
-        cargo.args(["run", RUST, "cargo", "build", "--release", "--locked", "--target-dir"]).arg(to).args(target);
+        let mut cargo = Command::new("cargo");
+        cargo.args(["build", "--release", "--locked", "--target-dir"]).arg(to).args(target);
         output(cargo.env("RUSTFLAGS", "--cfg tokio_unstable").current_dir(root().join("benches/servers/axum")), "")?;
     }
     let mut go = Command::new("go");

@@ -11,7 +11,7 @@ import sys
 import time
 from collections.abc import Callable, Iterable
 from importlib.machinery import SourceFileLoader
-from types import CodeType, FrameType, ModuleType
+from types import CodeType, ModuleType
 
 from . import absent, files, snapshot
 from .libraries import LATE_IMPORTS, SUBSTITUTES, adapt
@@ -104,24 +104,13 @@ class _NativeFinder:
         # A caller that only asks expects None.
         if sys._getframe(2).f_code.co_name == "find_spec":
             return
-        # `from package import name` replaces a ModuleNotFoundError with its own message.
-        kind = ImportError if _is_member(sys._getframe(1)) else ModuleNotFoundError
         if name in _missing:
-            raise kind(_missing[name], name=name)
+            raise ModuleNotFoundError(_missing[name], name=name)
         problem = f"`{name}` is a native extension, which this program lacks"
         last = name.rpartition(".")[2]
         for directory in path or sys.path:
             if files.is_native(directory, last):
-                raise kind(problem, name=name)
-
-
-def _is_member(frame: FrameType | None) -> bool:
-    """Whether the import machinery in `frame` is looking for a name after `import`."""
-    while frame and frame.f_code.co_filename == "<frozen importlib._bootstrap>":
-        if frame.f_code.co_name == "_handle_fromlist":
-            return True
-        frame = frame.f_back
-    return False
+                raise ModuleNotFoundError(problem, name=name)
 
 
 def forget(is_chosen: Callable[[str, str], bool]) -> None:
@@ -192,8 +181,9 @@ def _reason(error: BaseException | None) -> str | None:
     """Finds a missing extension among an error's causes."""
     while error:
         name = getattr(error, "name", "")
-        if isinstance(error, ImportError) and name in _missing:
-            return _missing[name]
+        member = f"{name}.{getattr(error, 'name_from', '')}"
+        if isinstance(error, ImportError) and (name in _missing or member in _missing):
+            return _missing.get(member) or _missing[name]
         error = error.__cause__ or error.__context__
     return None
 
