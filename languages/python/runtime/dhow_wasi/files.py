@@ -247,7 +247,7 @@ def _reading_by_default(real: Callable[..., int]) -> Callable[..., int]:
     """Programs leave `O_RDONLY` out because it is 0 on Linux, but wasi-libc requires it."""
 
     def open_descriptor(path: Any, flags: int, *args: Any, **options: Any) -> int:
-        access = 0 if flags & os.O_RDWR else os.O_RDONLY
+        access = 0 if flags & os.O_ACCMODE else os.O_RDONLY
         return real(path, flags | access, *args, **options)
 
     return open_descriptor

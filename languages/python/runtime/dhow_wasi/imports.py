@@ -62,6 +62,11 @@ def install(missing: dict[str, str]) -> None:
         except (AttributeError, OSError) as error:
             absent.blame(error, sys._getframe(1))
             raise
+        except ImportError as error:
+            # For `from package import extension`, Python guesses at a circular import.
+            member = f"{error.name}.{getattr(error, 'name_from', '')}"
+            error.msg = _missing.get(member, error.msg)
+            raise
         finally:
             absent.hide()
 

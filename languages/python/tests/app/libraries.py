@@ -164,7 +164,7 @@ def check_psycopg() -> dict[str, bool]:
                 ImportError, "native", importlib.import_module, "markupsafe._speedups"
             ),
             "native member": raises(
-                ImportError, "native", __import__, "markupsafe", {}, {}, ["_speedups"]
+                ImportError, "native", importlib.import_module, "extension_user"
             ),
         }
 
