@@ -17,6 +17,8 @@ edits=(
     -e '/^Dhow has no public download yet/,+1d'
 )
 
+download() { curl -fsSLO "$url/$1" || { echo "cannot download $url/$1" >&2 && exit 1; }; }
+
 line=$(sed "${edits[@]}" README.md | grep '^curl .*/install\.sh') || { echo 'README.md has no install line' >&2 && exit 1; }
 scratch=$(mktemp -d)
 trap 'rm -rf "$scratch"' EXIT
@@ -28,11 +30,10 @@ binary=$(find "$scratch" -path '*/bin/dhow')
 version=$("$binary" --version | grep -o '[0-9][^ ]*' | head -n 1)
 (
     cd "$scratch"
-    curl -fsSLO "$url/SHA256SUMS"
-    grep -qF " dhow-$version-" SHA256SUMS || { echo "the line installs $version, which $url lacks: check --base-url" >&2 && exit 1; }
-    while read -r _ file; do
-        curl -fsSLO "$url/$file" || { echo "cannot download $url/$file" >&2 && exit 1; }
-    done <SHA256SUMS
+    for file in SHA256SUMS SHA256SUMS.sig; do download "$file"; done
+    grep -qF " dhow-$version-$(uname -m)-" SHA256SUMS ||
+        { echo "the line installs $version, which $url lacks: check --base-url" >&2 && exit 1; }
+    while read -r _ file; do download "$file"; done <SHA256SUMS
     sha256sum --check --quiet SHA256SUMS
 )
 

@@ -25,7 +25,9 @@ jobs:
       - name: Check that the secret is a private key
         env:
           SIGNING_KEY: ${{ secrets.RELEASE_SIGNING_KEY }}
-        run: openssl ec -noout <<<"${SIGNING_KEY:?the secret RELEASE_SIGNING_KEY is not set}"
+        run: |
+          openssl pkey -passin pass: -noout -text_pub <<<"$SIGNING_KEY" | grep prime256v1 ||
+            { echo '::error::the secret RELEASE_SIGNING_KEY is not an unencrypted private P-256 key' && exit 1; }
       - name: Check the dependencies' advisories
         run: |
           rustup default "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
@@ -105,7 +107,7 @@ jobs:
           is_latest=false
           if [[ $tag == *-* ]]; then
             is_candidate=true
-          elif [[ $(printf '%s\n' "$published" "$tag" | sort --version-sort | tail -n 1) == "$tag" ]]; then
+          elif [[ $(printf '%s\n' "$published" "$tag" | grep '^v[0-9]' | sort --version-sort | tail -n 1) == "$tag" ]]; then
             is_latest=true
           fi
           gh release create "$tag" --verify-tag --generate-notes --prerelease=$is_candidate --latest=$is_latest release/*

@@ -1,7 +1,7 @@
 //! `flock` and the byte-range locks of `fcntl`, which programs request like [SQLite's locks](super::locks).
 //!
 //! They are the kernel's own locks, on files that the instance holds, so they work between Pods and end with their owner.
-//! No request waits: an adapter repeats it. `docs/reference/files.md` describes the requests.
+//! No request waits: an adapter repeats it. `docs/internals/files.md` describes the requests.
 
 use std::collections::BTreeMap;
 use std::ffi::c_int;
