@@ -42,18 +42,19 @@ pub(crate) async fn measure(devices: usize, agent_binary: Option<&Path>, only: &
     rlimit::increase_nofile_limit(u64::MAX).context("raising the open-file limit")?;
     let wants = |case: &str| only.is_empty() || only.iter().any(|it| it == case);
     let setup = Setup { devices, agent_binary, broken_every: Some(BROKEN_EVERY), heartbeat: None };
+    // This case comes first, because the page of benchmarks takes the last time of joining.
+    if wants("edits") {
+        // Each step of a release waits for a heartbeat, and a minute for a broken device. That would hide the edits' cost.
+        let mut chain = Chain::start(Setup { broken_every: None, heartbeat: Some("10s"), ..setup }, None).await?;
+        chain.join().await?;
+        chain.compare_edits().await?;
+    }
     if wants("free") || wants("release") {
         let mut chain = Chain::start(setup, None).await?;
         chain.join_and_return().await?;
         if wants("release") {
             chain.release().await?;
         }
-    }
-    if wants("edits") {
-        // Each step of a release waits for a heartbeat, and a minute for a broken device. That would hide the edits' cost.
-        let mut chain = Chain::start(Setup { broken_every: None, heartbeat: Some("10s"), ..setup }, None).await?;
-        chain.join().await?;
-        chain.compare_edits().await?;
     }
     if wants("held") {
         match Group::create("cpu", ("cpu.cfs_quota_us", QUOTA_US)) {
