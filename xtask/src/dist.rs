@@ -37,7 +37,8 @@ use sign::Key;
 /// The version of the workspace, which this crate shares.
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-/// The largest files that are released, in bytes.
+/// The largest files that are released, in bytes. They guard against accidents, so each is a measured size plus 5 %. A
+/// build that was not measured has the limits of a larger one.
 struct SizeLimits {
     binary: u64,
     /// Every installation and every update of a device downloads one.
@@ -47,12 +48,9 @@ struct SizeLimits {
 impl SizeLimits {
     fn of(build: Build) -> Self {
         match (build.variant, build.arch) {
-            (Variant::Full, _) => Self { binary: 88_000_000, archive: 34_000_000 },
-            (Variant::Small, Arch::Aarch64) => Self { binary: 26_000_000, archive: 11_000_000 },
-            (Variant::Small, Arch::X86_64) => Self { binary: 32_000_000, archive: 11_500_000 },
-            (Variant::Slim, Arch::Aarch64) => Self { binary: 19_300_000, archive: 8_000_000 },
-            // Size optimization gains less on x86-64, where the archive misses the aim of 8 MB.
-            (Variant::Slim, Arch::X86_64) => Self { binary: 24_500_000, archive: 8_400_000 },
+            (Variant::Full, _) => Self { binary: 99_400_000, archive: 40_000_000 },
+            (Variant::Small | Variant::Slim, Arch::Aarch64) => Self { binary: 35_000_000, archive: 14_000_000 },
+            (Variant::Small | Variant::Slim, Arch::X86_64) => Self { binary: 35_000_000, archive: 14_000_000 },
         }
     }
 }

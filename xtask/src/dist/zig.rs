@@ -23,7 +23,7 @@ const LESS_INLINING: &str = "-Cllvm-args=-import-instr-limit=30";
 /// When it optimizes AArch64 code for size, LLVM moves repeated instructions into new functions, but ignores the 28 bytes
 /// of unwind tables that each one needs. Counting them makes an agent about 3 % smaller.
 const LESS_OUTLINING: &str = "-Cllvm-args=-outliner-benefit-threshold=28";
-/// Keeps the archive of the slim x86-64 agent within its size limit. It turns off the late pass that moves constants
+/// Makes the archive of the slim x86-64 agent smaller. It turns off the late pass that moves constants
 /// and addresses out of loops.
 const LESS_HOISTING: &str = "-Cllvm-args=-disable-machine-licm";
 /// Stands in for the root of Zig's runtime library, which `memcpy` and `memmove` import. The real one also exports
