@@ -42,7 +42,7 @@ jobs:
     needs: ci
     environment: release
     runs-on: ubuntu-24.04
-    # GitHub's maximum. The build takes four to five processor hours, and a runner has at least two cores.
+    # GitHub's maximum. The build takes three to five processor hours, and a runner has at least two cores.
     timeout-minutes: 360
     steps:
       - uses: actions/checkout@v6

@@ -48,9 +48,9 @@ struct SizeLimits {
 impl SizeLimits {
     fn of(build: Build) -> Self {
         match (build.variant, build.arch) {
-            (Variant::Full, _) => Self { binary: 99_400_000, archive: 40_000_000 },
-            (Variant::Small | Variant::Slim, Arch::Aarch64) => Self { binary: 35_000_000, archive: 14_000_000 },
-            (Variant::Small | Variant::Slim, Arch::X86_64) => Self { binary: 35_000_000, archive: 14_000_000 },
+            (Variant::Full, _) => Self { binary: 99_400_000, archive: 31_900_000 },
+            (Variant::Small | Variant::Slim, Arch::Aarch64) => Self { binary: 26_500_000, archive: 10_800_000 },
+            (Variant::Small | Variant::Slim, Arch::X86_64) => Self { binary: 33_900_000, archive: 11_800_000 },
         }
     }
 }
