@@ -60,6 +60,8 @@ pub struct AbandonmentJudge {
     usual: Outcomes,
     /// The samples of `usual` in which a request was answered.
     answering_samples: u64,
+    /// The abandoned requests of the last of those samples. If the server has stopped answering, it did so there.
+    abandoned_at_onset: u64,
     /// Whether abandoned requests have ever been rare in this run. It is then no longer compared with its predecessors.
     has_done_well: bool,
     window: work::Judge,
@@ -84,8 +86,13 @@ impl AbandonmentJudge {
             return;
         }
         self.usual = self.usual.plus(sample);
-        self.answering_samples += u64::from(sample.succeeded > 0);
-        let earlier = self.usual.minus(recent);
+        if sample.succeeded > 0 {
+            self.answering_samples += 1;
+            self.abandoned_at_onset = sample.failed;
+        }
+        // Without an answer among the recent requests, that sample is an earlier one.
+        let onset = if recent.succeeded == 0 { self.abandoned_at_onset } else { 0 };
+        let earlier = self.usual.minus(recent).minus(Outcomes { succeeded: 0, failed: onset });
         let is_rare = |history: Outcomes| history.total() >= REQUESTS_MIN && !reaches(history, RARE);
         self.has_done_well |= is_rare(earlier);
         let has_jumped = reaches(recent, FREQUENT) && is_rare(self.predecessors) && !self.has_done_well;
@@ -95,6 +102,7 @@ impl AbandonmentJudge {
             && sample.failed * self.answering_samples > earlier.failed * JUMP_MIN;
         if has_jumped || has_stopped_answering {
             self.usual = earlier;
+            self.abandoned_at_onset = 0;
             self.unusual_samples = 1;
         }
     }
@@ -128,6 +136,8 @@ mod tests {
             ("a rollout while only long polls go on", (900, 30), &[(50, 0, 20)], Some((RequestsAbandoned, 100))),
             ("a busy server hangs", (0, 0), &[(50, 99, 1), (9, 0, 100)], Some((ClientsGiveUp, 100))),
             ("a quiet server hangs", (0, 0), &[(12, 1, 0), (12, 0, 1)], Some((ClientsGiveUp, 100))),
+            ("a new one, within a sample", (0, 0), &[(5, 4, 0), (1, 3, 1), (24, 0, 2)], Some((ClientsGiveUp, 100))),
+            ("a new and busy one", (0, 0), &[(9, 99, 1), (1, 80, 90), (9, 0, 100)], Some((ClientsGiveUp, 100))),
             ("some clients cancel", (900, 0), &[(50, 20, 0), (50, 14, 6)], None),
             ("half of them cancel", (900, 0), &[(50, 20, 0), (50, 10, 10)], Some((RequestsAbandoned, 50))),
             ("all streams end at once", (0, 0), &[(50, 1, 0), (1, 0, 500), (50, 0, 0)], Some((RequestsAbandoned, 99))),
