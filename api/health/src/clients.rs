@@ -92,16 +92,17 @@ impl AbandonmentJudge {
         }
         // Without an answer among the recent requests, that sample is an earlier one.
         let onset = if recent.succeeded == 0 { self.abandoned_at_onset } else { 0 };
-        let earlier = self.usual.minus(recent).minus(Outcomes { succeeded: 0, failed: onset });
+        let earlier = self.usual.minus(recent);
+        let before_onset = earlier.minus(Outcomes { succeeded: 0, failed: onset });
         let is_rare = |history: Outcomes| history.total() >= REQUESTS_MIN && !reaches(history, RARE);
         self.has_done_well |= is_rare(earlier);
         let has_jumped = reaches(recent, FREQUENT) && is_rare(self.predecessors) && !self.has_done_well;
         let has_stopped_answering = reaches(recent, NEARLY_ALL)
-            && is_rare(earlier)
+            && is_rare(before_onset)
             && self.answering_samples >= HISTORY_MIN
             && sample.failed * self.answering_samples > earlier.failed * JUMP_MIN;
         if has_jumped || has_stopped_answering {
-            self.usual = earlier;
+            self.usual = before_onset;
             self.abandoned_at_onset = 0;
             self.unusual_samples = 1;
         }
@@ -134,6 +135,8 @@ mod tests {
             ("a page, and then its long polls", (0, 0), &[(2, 30, 0), (50, 0, 1)], Some((RequestsAbandoned, 100))),
             ("pages stop, and long polls go on", (0, 0), &[(50, 99, 1), (50, 0, 1)], Some((RequestsAbandoned, 100))),
             ("a rollout while only long polls go on", (900, 30), &[(50, 0, 20)], Some((RequestsAbandoned, 100))),
+            ("streams end, polls go on", (0, 0), &[(20, 5, 0), (1, 5, 20), (50, 0, 1)], Some((RequestsAbandoned, 100))),
+            ("a new version hangs at once", (900, 0), &[(1, 20, 2), (30, 0, 2)], Some((ClientsGiveUp, 100))),
             ("a busy server hangs", (0, 0), &[(50, 99, 1), (9, 0, 100)], Some((ClientsGiveUp, 100))),
             ("a quiet server hangs", (0, 0), &[(12, 1, 0), (12, 0, 1)], Some((ClientsGiveUp, 100))),
             ("a new one, within a sample", (0, 0), &[(5, 4, 0), (1, 3, 1), (24, 0, 2)], Some((ClientsGiveUp, 100))),
