@@ -188,12 +188,12 @@ impl Disk {
         Ok(())
     }
 
-    /// Undoes [`Disk::fill`].
+    /// Undoes [`Disk::fill`], so that a power cut cannot fill the disk again.
     pub fn free(&self) -> io::Result<()> {
-        fs::remove_file(self.path().join(FILLER)).or_else(|error| match error.kind() {
-            io::ErrorKind::NotFound => Ok(()),
-            _ => Err(error),
-        })
+        match fs::remove_file(self.path().join(FILLER)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.and_then(|()| self.open()?.sync_all()),
+        }
     }
 
     pub fn space(&self) -> io::Result<Space> {
@@ -247,7 +247,9 @@ mod tests {
             assert_eq!(disk.space().unwrap().available.div_ceil(1 << 20), 8);
             disk.fill(0).unwrap();
             assert_eq!(fs::write(file("more"), vec![1; 1 << 20]).unwrap_err().kind(), io::ErrorKind::StorageFull);
+            File::open(file(FILLER)).unwrap().sync_all().unwrap();
             disk.free().unwrap();
+            disk.cut_power().and_then(|()| disk.unmount()).and_then(|()| disk.mount()).unwrap();
             crate::wait_until("free space", || fs::write(file("more"), vec![1; 1 << 20]).is_ok());
         }
         fs::remove_dir_all(dir).unwrap();
