@@ -43,8 +43,8 @@ pub struct Options {
     /// A binary of the previous release. Seeds that are divisible by 3 upgrade from it.
     #[arg(long, value_name = "BINARY")]
     from: Option<PathBuf>,
-    /// The number of seeds that run side by side.
-    #[arg(long, default_value = "2")]
+    /// The number of seeds that run side by side. Each needs two cores while it starts.
+    #[arg(long, default_value = "1")]
     jobs: NonZeroUsize,
     /// Uses this `dhow-benches` instead of building it with the profile `release`.
     #[arg(long, value_name = "FILE")]
