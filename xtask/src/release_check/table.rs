@@ -18,10 +18,11 @@ pub(super) struct Benchmark {
     shown: &'static str,
 }
 
-pub(super) const BENCHMARKS: [Benchmark; 19] = [
+pub(super) const BENCHMARKS: [Benchmark; 21] = [
     Benchmark { name: "startup", arguments: "", shown: "dhow up, " },
     Benchmark { name: "latency", arguments: "", shown: "to pod Ready" },
     Benchmark { name: "replicas", arguments: "", shown: "all Ready" },
+    Benchmark { name: "code", arguments: "", shown: "ten nodes" },
     Benchmark { name: "sockets", arguments: "--seconds 1 --rounds 3", shown: "and 0 idle, Dhow" },
     Benchmark { name: "express", arguments: "", shown: "of an answer" },
     Benchmark { name: "fastapi", arguments: "", shown: "POST, uvicorn" },
@@ -37,6 +38,7 @@ pub(super) const BENCHMARKS: [Benchmark; 19] = [
     Benchmark { name: "dormant", arguments: "--programs 1 --rounds 1", shown: "each Pod with its share" },
     Benchmark { name: "chain", arguments: "--only free,edits", shown: "500 devices" },
     Benchmark { name: "traffic", arguments: "--agents 10 --members 1 --idle-seconds 250", shown: "a month of" },
+    Benchmark { name: "edges", arguments: "", shown: "from an edge" },
     Benchmark { name: "small-agent", arguments: "", shown: "requests, resident" },
 ];
 
